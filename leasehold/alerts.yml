@@ -12,6 +12,13 @@ groups:
         annotations:
           summary: No client of the process is connected to {{ $labels.server }}.
 
+      # Raise the time above `failover_grace` if your clients have that setting.
+      - alert: LeaseholdLongPause
+        expr: leasehold_failover_grace > 0
+        for: 1m
+        annotations:
+          summary: "{{ $labels.server }} has granted no lock for a minute, because it may have lost some."
+
       - alert: LeaseholdNoLeader
         expr: sum by (lock) (leasehold_leader) == 0
         for: 1m

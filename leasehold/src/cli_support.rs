@@ -69,8 +69,8 @@ pub async fn grace_ends_early(error: &Error) {
     error.grace_ends_early().await;
 }
 
-/// Reads for how long a failover grace of `longest_lease` keeps clients from acquiring the lock `name`, or
-/// else some lock. `client` needs no grace of its own, and this starts none.
+/// Reads for how long a closed roster, or a failover grace of `longest_lease`, keeps clients from acquiring
+/// the lock `name`, or else some lock. `client` needs no grace of its own, and this starts none.
 ///
 /// # Errors
 ///
@@ -78,7 +78,7 @@ pub async fn grace_ends_early(error: &Error) {
 pub async fn read_pause(
     client: &Client,
     name: Option<&str>,
-    longest_lease: Duration,
+    longest_lease: Option<Duration>,
 ) -> Result<PauseReading> {
     client.engine().read_pause(name, longest_lease).await
 }

@@ -35,7 +35,8 @@ pub(crate) use sources::{Sources, without_advice};
 pub(crate) use summary::summary;
 pub(crate) use top::Top;
 pub(crate) use value::{Value, ValueAction};
-use values::{address_mapping, cleaned_text, duration, log_level};
+pub(crate) use values::Grace;
+use values::{address_mapping, cleaned_text, duration, grace, log_level};
 
 /// The top-level help. It groups the subcommands, because one line for each would not fit a screen.
 const HELP_TEMPLATE: &str = "\
@@ -276,9 +277,12 @@ pub(crate) struct Global {
     )]
     pub(crate) replicas: Option<u32>,
 
-    /// Keep locks exclusive through a restart or Sentinel failover
+    /// Pause for a whole lease after a restart or Sentinel failover, or `off`
     ///
-    /// TIME is the longest lease of any client.
+    /// By default, holders restore their locks after a restart, a flush or an eviction, while new locks
+    /// pause for about 2s. The value `off` turns that off.
+    ///
+    /// With TIME, which is the longest lease of any client, locks stay exclusive even if a holder is cut off.
     /// On a new master, or one that is used for the first time, new locks pause for TIME plus 2s.
     /// `run`, `elect` and `acquire` wait for the end of that grace, even with --no-wait or --wait,
     /// and `renew` fails. `wait` waits for it within its --wait. `status`, `leader`, `ls` and `top`
@@ -293,10 +297,10 @@ pub(crate) struct Global {
         global = true,
         value_name = "TIME",
         env = "LEASEHOLD_FAILOVER_GRACE",
-        value_parser = duration,
+        value_parser = grace,
         hide_short_help = true
     )]
-    pub(crate) failover_grace: Option<Duration>,
+    pub(crate) failover_grace: Option<Grace>,
 
     /// Directory in which processes record their locks for crash recovery
     ///

@@ -95,6 +95,29 @@ pub(super) fn address_mapping(text: &str) -> Result<(String, String), &'static s
     Ok((trim(from), trim(to)))
 }
 
+/// A value of `--failover-grace`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Grace {
+    Off,
+    Time(Duration),
+}
+
+impl Grace {
+    pub(crate) fn time(self) -> Option<Duration> {
+        match self {
+            Self::Off => None,
+            Self::Time(time) => Some(time),
+        }
+    }
+}
+
+pub(super) fn grace(text: &str) -> Result<Grace, String> {
+    if clean(text).eq_ignore_ascii_case("off") {
+        return Ok(Grace::Off);
+    }
+    duration(text).map(Grace::Time)
+}
+
 /// Parses a duration with units, or a number of seconds as flock(1) does.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let text = clean(text);

@@ -1,5 +1,6 @@
 //! `leasehold status`.
 
+use crate::warnings;
 use leasehold::{Client, RedLock, Status};
 use serde_json::json;
 
@@ -37,6 +38,12 @@ pub(super) async fn status(
         let free = || format!("{}: free", escaped(&lock.name));
         let mut text = found.as_ref().map_or_else(free, view::text);
         text.extend(claim.map(|claim| format!("\n  job: {}", claim.text)));
+        // The library itself reports a failover grace.
+        if store.grace_of(0).is_none()
+            && let Some(pause) = grace_warning::read(store, client, Some(&lock.name)).await
+        {
+            warnings::warn(&grace_warning::describe(pause));
+        }
         text
     };
     print_line(&line)?;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::cli::Grace;
 use leasehold::StoreUrl;
 
 use super::store::StoreConfig;
@@ -13,7 +14,7 @@ impl StoreConfig {
     /// Returns the failover grace of the server at `index`, whether or not the subcommand obeys it.
     pub(crate) fn grace_of(&self, index: usize) -> Option<Duration> {
         let of_url = self.parsed.get(index).and_then(StoreUrl::failover_grace);
-        self.failover_grace.or(of_url)
+        self.failover_grace.map_or(of_url, Grace::time)
     }
 
     /// Returns the longest lease that every server allows, if the subcommand obeys a failover grace.

@@ -4,6 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::cli::Grace;
 use leasehold::{Error, StoreUrl};
 use serde::{Deserialize, Serialize};
 
@@ -51,7 +52,7 @@ pub(crate) struct StoreConfig {
     pub(super) replicas: Option<u32>,
     /// The longest lease of any client.
     #[serde(skip)]
-    pub(super) failover_grace: Option<Duration>,
+    pub(crate) failover_grace: Option<Grace>,
     /// Whether this process acquires or renews a lease. Otherwise it leaves any failover grace out.
     #[serde(skip)]
     pub(crate) relies_on_lease: bool,
@@ -215,10 +216,16 @@ impl StoreConfig {
             ("LEASEHOLD_CONNECT_TIMEOUT", self.connect_timeout),
             ("LEASEHOLD_RESPONSE_TIMEOUT", self.response_timeout),
             ("LEASEHOLD_LONGEST_LEASE", self.longest_lease),
-            ("LEASEHOLD_FAILOVER_GRACE", self.failover_grace),
         ] {
             let value = time.map(|time| format!("{}ms", time.as_millis()));
             environment.extend(value.map(|value| (variable, Some(value.into()))));
+        }
+        if let Some(grace) = self.failover_grace {
+            let value = grace.time().map_or_else(
+                || "off".to_owned(),
+                |time| format!("{}ms", time.as_millis()),
+            );
+            environment.push(("LEASEHOLD_FAILOVER_GRACE", Some(value.into())));
         }
         if let Some(replicas) = self.replicas {
             let value = replicas.to_string();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::cli::Grace;
 use leasehold::{Client, ClientBuilder, Error, Memory, Status, StoreUrl, Wire};
 
 use super::credentials::follow_url_file;
@@ -15,8 +16,12 @@ pub(crate) fn builder_for(
     index: usize,
     with_grace: bool,
 ) -> Result<(ClientBuilder, StoreUrl), Error> {
-    let grace = store.grace_of(index).filter(|_| with_grace);
-    let builder = limit_leases(builder(store, label, index)?, grace);
+    let mut builder = builder(store, label, index)?;
+    builder = if with_grace && store.failover_grace != Some(Grace::Off) {
+        limit_leases(builder, store.grace_of(index))
+    } else {
+        builder.failover_grace_off()
+    };
     let (builder, url) = follow_url_file(builder, store, index);
     Ok((builder, url.without_protection()))
 }

@@ -25,9 +25,7 @@ impl GraceWait {
         client: &Client,
         name: &str,
     ) -> Result<bool, Error> {
-        let Some(longest_lease) = store.grace_of(0) else {
-            return Ok(true);
-        };
+        let longest_lease = store.grace_of(0);
         let read = async || read_pause(client, Some(name), longest_lease).await;
         let result = match read().await {
             // The event that has freed the lock may also have closed the connection.

@@ -60,7 +60,7 @@ pub(crate) async fn read(
     client: &Client,
     name: Option<&str>,
 ) -> Option<PauseReading> {
-    let pause = read_pause(client, name, store.grace_of(0)?).await;
+    let pause = read_pause(client, name, store.grace_of(0)).await;
     let pause = pause.inspect_err(|error| warn_of_failure(store, 0, error));
     pause.ok().filter(|pause| pause.remaining > Duration::ZERO)
 }
@@ -68,7 +68,9 @@ pub(crate) async fn read(
 /// Explains to a reader of the locks what `pause` means.
 pub(crate) fn describe(pause: PauseReading) -> String {
     let remaining = format_duration(pause.remaining);
-    let state = if pause.has_started {
+    let state = if pause.is_restore {
+        format!("lets its clients restore their locks for up to {remaining}")
+    } else if pause.has_started {
         format!("is in its failover grace for another {remaining}")
     } else {
         format!("has yet to start its failover grace of {remaining}")

@@ -56,7 +56,7 @@ impl AnyLock {
         let rw_lock = |name: &String| rw_lock(client, spec, name);
         let locks = match spec.kind {
             Kind::Permit(permits) => {
-                let semaphore = client.permit_semaphore(&spec.names[0]);
+                let semaphore = client.permit_semaphore(&spec.names[0]).size(permits.into());
                 let semaphore = match lease {
                     LeaseMode::Fixed(lease) => semaphore.fixed_lease(lease),
                     LeaseMode::Renewed(ttl) => semaphore.ttl(ttl),

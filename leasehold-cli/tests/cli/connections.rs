@@ -415,8 +415,10 @@ fn setup_errors_fail_fast_with_their_cause_and_write_nothing() {
         }
     }
     assert!(!fixture.file("ran").exists());
+    fixture.server().command("DEL leasehold:roster");
     assert_eq!(fixture.server().command("KEYS *"), "*1\r\n$4\r\ntext\r\n");
     for other in [no_scripts, replica, full, secure] {
+        other.server().command("DEL leasehold:roster");
         assert_eq!(other.server().command("DBSIZE"), ":0\r\n");
     }
 }

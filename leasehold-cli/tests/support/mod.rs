@@ -394,19 +394,40 @@ pub(crate) fn in_signal_set(pid: &str, label: &str, number: i32) -> bool {
 
 /// A redis-server on a free port.
 pub(crate) struct Server {
-    child: Child,
+    process: ServerProcess,
     port: Port,
 }
 
+/// Dropping it kills the process.
+struct ServerProcess(Child);
+
+const NO_PERSISTENCE: [&str; 4] = ["--save", "", "--appendonly", "no"];
+
 impl Server {
     pub(crate) fn start(options: &[&str]) -> Self {
-        let no_persistence = ["--save", "", "--appendonly", "no"];
-        Self::launch(&|server| server.args(no_persistence).args(options))
+        Self::launch(&|server| server.args(NO_PERSISTENCE).args(options))
+    }
+
+    /// Shuts the server down without a snapshot, and starts it again with these `options`.
+    pub(crate) fn restart(self, options: &[&str]) -> Self {
+        let Self { process, port } = self;
+        drop(process);
+        Self::launch_on(port, &|server| server.args(NO_PERSISTENCE).args(options))
     }
 
     /// Starts a server whose arguments and environment `prepare` sets.
     pub(crate) fn launch(prepare: &dyn Fn(&mut Command) -> &mut Command) -> Self {
-        let port = Port::reserve();
+        let server = Self::launch_on(Port::reserve(), prepare);
+        // This lets the first locks skip their pause, unless the server refuses it.
+        for command in leasehold::testing::open_era_commands("") {
+            let words = Vec::from_iter(command.iter().map(|word| format!("{word:?}")));
+            server.command(&words.join(" "));
+        }
+        server.command("CONFIG RESETSTAT");
+        server
+    }
+
+    fn launch_on(port: Port, prepare: &dyn Fn(&mut Command) -> &mut Command) -> Self {
         let binary = std::env::var("LEASEHOLD_REDIS_SERVER");
         let binary = binary.as_deref().unwrap_or("redis-server");
         let mut command = Command::new(binary);
@@ -416,9 +437,12 @@ impl Server {
             .spawn()
             .map_err(|error| format!("{binary}: {error}"))
             .expect("cannot start the server; install it, or set LEASEHOLD_REDIS_SERVER");
-        let mut server = Self { child, port };
+        let mut server = Self {
+            process: ServerProcess(child),
+            port,
+        };
         eventually("the server to listen", || {
-            let exit = server.child.try_wait().expect("cannot wait");
+            let exit = server.process.0.try_wait().expect("cannot wait");
             assert_eq!(exit, None, "the server exited at startup");
             TcpStream::connect(("127.0.0.1", server.port.number())).is_ok()
         });
@@ -436,7 +460,7 @@ impl Server {
     }
 
     pub(crate) fn signal(&self, signal: &str) {
-        kill(signal, &self.child.id().to_string());
+        kill(signal, &self.process.0.id().to_string());
     }
 
     /// Sends an inline command, and returns up to 8 KiB of the raw reply.
@@ -455,9 +479,9 @@ impl Server {
     }
 }
 
-impl Drop for Server {
+impl Drop for ServerProcess {
     fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        let _ = self.0.kill();
+        let _ = self.0.wait();
     }
 }

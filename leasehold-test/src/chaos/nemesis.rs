@@ -129,6 +129,14 @@ impl Nemesis {
         match self {
             // Without faults no waiter should have to wait for a lease to expire.
             Self::NoFault => Duration::from_secs(1),
+            // New locks pause on a master that may have lost its data.
+            Self::RestartServer
+            | Self::PowerCut
+            | Self::KillMaster
+            | Self::PauseMaster
+            | Self::ManualFailover
+            | Self::LossyFailover(_)
+            | Self::Any => ttl + Duration::from_secs(3),
             _ => ttl,
         }
     }

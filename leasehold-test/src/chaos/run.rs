@@ -62,6 +62,17 @@ impl Store {
     }
 }
 
+/// The `failover_grace` of the workers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protection {
+    /// They have no setting.
+    Default,
+    /// They turn the protection off.
+    Off,
+    /// They have this longest lease.
+    Grace(Duration),
+}
+
 /// The workers and the store of one chaos run.
 #[derive(Debug)]
 pub struct Run {
@@ -73,7 +84,7 @@ pub struct Run {
     pub workers: Vec<Worker>,
     seed: u64,
     ttl: Duration,
-    failover_grace: Option<Duration>,
+    protection: Protection,
     replicas: u32,
     binary: String,
     dir: PathBuf,
@@ -100,7 +111,7 @@ impl Run {
         ttl: Duration,
         nemesis: Nemesis,
     ) -> Self {
-        Self::start_with(binary, dir, store, ttl, nemesis, None, 0).await
+        Self::start_with(binary, dir, store, ttl, nemesis, Protection::Default, 0).await
     }
 
     /// Like [`start`](Self::start), with the workers' `failover_grace` and `replicas`.
@@ -114,7 +125,7 @@ impl Run {
         store: Store,
         ttl: Duration,
         nemesis: Nemesis,
-        failover_grace: Option<Duration>,
+        protection: Protection,
         replicas: u32,
     ) -> Self {
         let cell = dir.file_name().unwrap_or_default();
@@ -139,7 +150,7 @@ impl Run {
             workers: vec![],
             seed,
             ttl,
-            failover_grace,
+            protection,
             replicas,
             binary: binary.to_owned(),
             dir: dir.to_owned(),
@@ -243,6 +254,11 @@ impl Run {
         let name = format!("worker-{}", self.spawned);
         let worker = name.clone();
         self.log.record("", 0, EventKind::Started { worker });
+        let (url, failover_grace) = match self.protection {
+            Protection::Default => (url, None),
+            Protection::Off => (url + "?failover_grace=off", None),
+            Protection::Grace(longest_lease) => (url, Some(longest_lease)),
+        };
         let plan = Plan {
             name,
             url,
@@ -253,7 +269,7 @@ impl Run {
             threads: 1 + usize::from(self.spawned.is_multiple_of(2)),
             ttl: self.ttl,
             outlasts: self.nemesis != Nemesis::NoFault,
-            failover_grace: self.failover_grace,
+            failover_grace,
             replicas: self.replicas,
             addresses,
         };
@@ -427,7 +443,7 @@ impl Run {
                     }
                 }
             }
-            if self.failover_grace.is_some() {
+            if matches!(self.protection, Protection::Grace(_)) {
                 left.retain(|key| !key.starts_with(ERA_MARKER));
             }
             if left.is_empty() || expired {

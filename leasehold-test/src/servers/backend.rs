@@ -49,6 +49,7 @@ pub enum Kind {
 
 /// An initially empty store that belongs to one test.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a test has only one")]
 pub enum Backend {
     /// The in-process store.
     Memory(Memory),

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
@@ -13,6 +14,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
 use crate::process::{self, clock};
+use crate::scripts;
 use crate::time::{eventually, eventually_within};
 use crate::{HANG, Port};
 
@@ -36,6 +38,8 @@ pub struct Server {
     tls_port: Option<Port>,
     args: Vec<String>,
     dir: TempDir,
+    /// The readings of rosters that the slow log has shown.
+    readings: AtomicU64,
 }
 
 impl Server {
@@ -89,7 +93,42 @@ impl Server {
         clock::set_offset(self.dir.path(), &format!("{:+}", lead.as_secs_f64()));
     }
 
+    /// Starts a server that no client has used, so that its first locks pause.
+    ///
+    /// # Panics
+    ///
+    /// See [`Server::start`].
+    pub async fn start_unused(args: &[&str]) -> Self {
+        Self::launch_unused(args, false).await
+    }
+
     pub(crate) async fn launch(args: &[&str], with_clock: bool) -> Self {
+        let server = Self::launch_unused(args, with_clock).await;
+        if !args.contains(&SENTINEL) {
+            server.open_era("").await;
+        }
+        server
+    }
+
+    /// Lets the first locks skip their pause, as far as the server allows it. A cluster node needs the `tag` of its roster.
+    pub(crate) async fn open_era(&self, tag: &str) {
+        let Ok(mut connection) = self.try_connection().await else {
+            return;
+        };
+        for command in leasehold::testing::open_era_commands(tag) {
+            // A replica and a cluster node refuse the key.
+            let _: RedisResult<()> = redis::Cmd::new()
+                .arg(command)
+                .query_async(&mut connection)
+                .await;
+        }
+        let _: RedisResult<()> = redis::cmd("CONFIG")
+            .arg("RESETSTAT")
+            .query_async(&mut connection)
+            .await;
+    }
+
+    async fn launch_unused(args: &[&str], with_clock: bool) -> Self {
         let mut args: Vec<_> = args.iter().map(|arg| (*arg).to_owned()).collect();
         let tls_port = args
             .iter()
@@ -109,6 +148,7 @@ impl Server {
             tls_port,
             args,
             dir,
+            readings: AtomicU64::new(0),
         };
         server.wait_until_ready().await;
         server
@@ -173,6 +213,7 @@ impl Server {
     /// If the server does not start.
     pub async fn restart(&mut self) {
         self.kill();
+        self.readings = AtomicU64::new(0);
         self.child = spawn(self.port(), &self.args, self.dir.path());
         self.wait_until_ready().await;
     }
@@ -227,6 +268,11 @@ impl Server {
     ///
     /// If the connection fails.
     pub async fn connection(&self) -> MultiplexedConnection {
+        let connection = self.try_connection().await;
+        connection.unwrap_or_else(|error| panic!("cannot connect: {error}; log:\n{}", self.log()))
+    }
+
+    async fn try_connection(&self) -> RedisResult<MultiplexedConnection> {
         let password = self.args.iter().skip_while(|arg| *arg != "--requirepass");
         let login = password.take(2).nth(1);
         let login = login.map_or_else(String::new, |password| format!(":{password}@"));
@@ -239,7 +285,6 @@ impl Server {
         client
             .get_multiplexed_async_connection_with_config(&config)
             .await
-            .unwrap_or_else(|error| panic!("cannot connect: {error}; log:\n{}", self.log()))
     }
 
     /// Runs one command on a new connection.
@@ -281,10 +326,12 @@ impl Server {
         .await;
     }
 
-    /// Returns all keys except client records and clients' temporary keys, sorted.
+    /// Returns all keys except rosters, client records and clients' temporary keys, sorted.
     pub async fn keys(&self) -> Vec<String> {
         let mut keys: Vec<String> = self.query(&["KEYS", "*"]).await;
-        keys.retain(|key| !key.starts_with("leasehold:client:"));
+        keys.retain(|key| {
+            !key.starts_with("leasehold:client:") && !key.contains("leasehold:roster")
+        });
         keys.sort();
         keys
     }
@@ -297,12 +344,48 @@ impl Server {
     }
 
     /// Returns the number of calls of a command since the server started.
+    ///
+    /// It leaves out the readings of rosters since the first time that it has counted `evalsha`.
+    ///
+    /// # Panics
+    ///
+    /// If the server refuses `INFO`.
     pub async fn calls(&self, command: &str) -> u64 {
-        let info: String = self.query(&["INFO", "commandstats"]).await;
+        let (info, readings) = match command {
+            "evalsha" => self.statistics_and_readings().await,
+            _ => (self.query(&["INFO", "commandstats"]).await, 0),
+        };
         let prefix = format!("cmdstat_{command}:calls=");
         let count = info.lines().find_map(|line| line.strip_prefix(&prefix));
         let digits = count.and_then(|rest| rest.split(',').next());
-        digits.map_or(0, |digits| digits.parse().expect("invalid call count"))
+        digits.map_or(0, |digits| digits.parse().expect("invalid call count")) - readings
+    }
+
+    /// Makes the slow log record every command, and finds the readings in it.
+    async fn statistics_and_readings(&self) -> (String, u64) {
+        let mut pipeline = redis::pipe();
+        pipeline.atomic().cmd("INFO").arg("commandstats");
+        pipeline.cmd("SLOWLOG").arg("GET").arg(i32::MAX);
+        pipeline.cmd("SLOWLOG").arg("RESET").ignore();
+        for (setting, value) in [
+            ("slowlog-log-slower-than", 0),
+            ("slowlog-max-len", i32::MAX),
+        ] {
+            pipeline
+                .cmd("CONFIG")
+                .arg("SET")
+                .arg(setting)
+                .arg(value)
+                .ignore();
+        }
+        let replies = pipeline.query_async(&mut self.connection().await).await;
+        let (info, log): (String, Vec<Vec<redis::Value>>) =
+            replies.expect("cannot read the slow log");
+        let hash = scripts::hash(leasehold::testing::roster_script());
+        let hash = redis::Value::BulkString(hash.into_bytes());
+        let commands = log.iter().filter_map(|entry| entry[3].as_sequence());
+        let new = commands.filter(|words| words.get(1) == Some(&hash)).count() as u64;
+        (info, self.readings.fetch_add(new, Ordering::Relaxed) + new)
     }
 
     /// Counts the subscribers of a channel, including sharded subscriptions.

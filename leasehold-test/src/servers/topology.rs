@@ -35,7 +35,11 @@ impl TestServer {
         let topology = std::env::var("LEASEHOLD_TOPOLOGY").unwrap_or_default();
         let (server, companion) = match topology.as_str() {
             "" => (Server::start_with(args).await, None),
-            "cluster" => (Cluster::single_node(args).await, None),
+            "cluster" => {
+                let server = Cluster::single_node(args).await;
+                server.open_era("{0}").await;
+                (server, None)
+            }
             "replicas" => {
                 let server = Server::start_with(args).await;
                 let replica_of = ["--replicaof", "127.0.0.1", &server.port().to_string()];

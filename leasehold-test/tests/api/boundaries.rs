@@ -228,9 +228,10 @@ async fn a_blocked_runtime_is_named_as_the_cause() {
         .await
         .unwrap_err();
     assert!(matches!(red_lock, Error::NoQuorum(_)));
-    let (a, b, c) = tokio::join!(mutex.try_lock(), value.get(), latch.count_down());
+    let (a, b, c) = tokio::join!(mutex.is_locked(), value.get(), latch.count_down());
     assert!(
-        matches!(&a, Err(Error::Unavailable { source: Some(source), .. }) if source.is::<Error>())
+        matches!(&a, Err(Error::Unavailable { source: Some(source), .. }) if source.is::<Error>()),
+        "{a:?}"
     );
     for error in [a.unwrap_err(), b.unwrap_err(), c.unwrap_err(), red_lock] {
         assert_eq!(

@@ -58,8 +58,37 @@ async fn a_request_whose_reply_is_lost_has_been_executed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_loss_of_data_a_waiter_acquires_with_a_higher_token() {
+async fn a_holder_restores_its_lock_while_new_locks_pause() {
     let (memory, client) = store();
+    let mutex = client.mutex("m").fenced();
+    let old = mutex.lock().await.unwrap();
+    let (token, started) = (old.token(), tokio::time::Instant::now());
+    memory.lose_data();
+    let rival = Client::builder().memory(&memory).mutex("m").fenced();
+    assert!(rival.try_lock().await.unwrap().is_none());
+    assert_eq!(started.elapsed(), SECOND * 2);
+    old.release().await.unwrap();
+    assert!(rival.lock().await.unwrap().token() > token);
+}
+
+#[tokio::test]
+async fn a_memory_url_accepts_the_parameters_of_production() {
+    let url = "memory:production?failover_grace=64s&lock_ttl=60s&replicas=1";
+    let mutex = Client::connect(url).await.unwrap().mutex("m");
+    let guard = mutex.lock().await.unwrap();
+    assert!(guard.lease().remaining() > SECOND * 40);
+    let other = Client::connect("memory:production?failover_grace=off")
+        .await
+        .unwrap();
+    assert!(other.mutex("m").is_locked().await.unwrap());
+    let too_long = mutex.ttl(SECOND * 65).try_lock().await;
+    assert!(matches!(too_long, Err(Error::Config(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_the_protection_a_waiter_acquires_a_lost_lock_with_a_higher_token() {
+    let memory = Memory::new();
+    let client = Client::builder().failover_grace_off().memory(&memory);
     let mutex = client.mutex("m").fenced();
     mutex.with(async |_| ()).await.unwrap();
     let old = mutex.lock().await.unwrap();

@@ -157,7 +157,15 @@ async fn the_record_of_a_killed_process_expires() {
 async fn without_record_permission_locks_work_and_the_write_is_not_retried() {
     let server = Server::start().await;
     let user = [
-        "ACL", "SETUSER", "bob", "on", "nopass", "~m*", "&*", "+@all",
+        "ACL",
+        "SETUSER",
+        "bob",
+        "on",
+        "nopass",
+        "~m*",
+        "~leasehold:roster",
+        "&*",
+        "+@all",
     ];
     server.query::<()>(&user).await;
     let url = format!("redis://bob@127.0.0.1:{}/", server.port());

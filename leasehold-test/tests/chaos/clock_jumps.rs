@@ -121,8 +121,9 @@ async fn a_backward_jump_delays_the_return_of_a_dead_holders_permit() {
     assert_eq!(semaphore.available_permits().await.unwrap(), 1);
 }
 
-/// Returns `true` if a second client can acquire a held lock after `change`.
+/// Returns `true` if a second client can acquire a held lock after `change`, which no holder restores.
 async fn has_two_holders_after(url: &str, change: impl Future<Output = ()>) -> bool {
+    let url = &format!("{url}?failover_grace=off");
     let (holder, rival) = (connect(url).await, connect(url).await);
     let guard = holder.mutex("x").fixed_lease(LEASE).lock().await.unwrap();
     // A holder that reconnects checks its lock, so read the lease beforehand.

@@ -60,11 +60,13 @@ impl Trial {
     /// Runs the trial, adds its row to the table and checks it. Returns the number of lost holds.
     async fn run(self, scenario: &str, deployment: &mut Deployment) -> usize {
         let _permit = TRIALS.acquire().await.unwrap();
-        let [workload, holder, waiter] = [
-            client(deployment).await,
-            client(deployment).await,
-            client(deployment).await,
-        ];
+        // This trial checks how holders learn of a loss, so they must not restore their locks.
+        let url = match self.nemesis {
+            Nemesis::LossyFailover(_) => deployment.url() + "?failover_grace=off",
+            _ => deployment.url(),
+        };
+        let [workload, holder, waiter] =
+            [client(&url).await, client(&url).await, client(&url).await];
         let setup = Client::builder().response_timeout(HANG).call_timeout(HANG);
         let setup = setup.connect(&deployment.url()).await.unwrap();
         // Stop replication, so that only the master has the locks acquired from now on.
@@ -159,14 +161,14 @@ impl Trial {
     }
 }
 
-async fn client(deployment: &Deployment) -> Client {
+async fn client(url: &str) -> Client {
     let builder = Client::builder()
         .connect_timeout(Duration::from_secs(1))
         .response_timeout(Duration::from_millis(500));
     // These timeouts detect a paused master, but a stall can also trigger them.
     within("connecting", async {
         loop {
-            match builder.clone().connect(&deployment.url()).await {
+            match builder.clone().connect(url).await {
                 Ok(client) => return client,
                 Err(error) => assert!(error.is_retryable(), "{error}"),
             }

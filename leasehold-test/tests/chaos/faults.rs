@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use leasehold_test::history::{History, Verdict, lost_updates, overlaps, refused};
 use leasehold_test::proxy::Direction;
-use leasehold_test::run::Store;
+use leasehold_test::run::{Protection, Store};
 use leasehold_test::{Deployment, Nemesis, Proxy, Run, Server};
 use tempfile::TempDir;
 
@@ -71,7 +71,7 @@ async fn server_with_clock() -> Store {
 
 /// Runs a scenario and adds its row to the table.
 async fn run(scenario: &str, store: Store, ttl: Duration, nemesis: Nemesis) -> Verdict {
-    run_until(scenario, store, ttl, nemesis, |_| true).await
+    run_until(scenario, store, ttl, nemesis, Protection::Default, |_| true).await
 }
 
 /// Like [`run`], but keeps injecting faults until `goal` is true.
@@ -80,9 +80,11 @@ async fn run_until(
     store: Store,
     ttl: Duration,
     nemesis: Nemesis,
+    protection: Protection,
     goal: fn(&History) -> bool,
 ) -> Verdict {
-    let run = Run::start(WORKER, &history(scenario), store, ttl, nemesis).await;
+    let dir = history(scenario);
+    let run = Run::start_with(WORKER, &dir, store, ttl, nemesis, protection, 0).await;
     let verdict = run.execute(goal).await;
     let mut table = TABLE.lock().unwrap_or_else(PoisonError::into_inner);
     table.insert(scenario.to_owned(), verdict.row(scenario));
@@ -131,9 +133,18 @@ async fn assert_fenced(scenario: &str, store: Store, nemesis: Nemesis) {
 
 /// Runs a scenario until it breaks mutual exclusion. Fencing must still reject stale writes.
 async fn assert_broken(scenario: &str, store: Store, nemesis: Nemesis) {
+    assert_broken_with(Protection::Default, scenario, store, nemesis).await;
+}
+
+async fn assert_broken_with(
+    protection: Protection,
+    scenario: &str,
+    store: Store,
+    nemesis: Nemesis,
+) {
     let scenario = &format!("broken: {scenario}");
     let goal = |history: &History| !overlaps(history).is_empty();
-    let verdict = run_until(scenario, store, TTL, nemesis, goal).await;
+    let verdict = run_until(scenario, store, TTL, nemesis, protection, goal).await;
     assert!(
         !verdict.found_by("overlaps").is_empty(),
         "{scenario}: {verdict}"
@@ -182,7 +193,15 @@ async fn pausing_holders_past_the_ttl_loses_only_unfenced_updates() {
         Nemesis::PauseWorker(ABOVE_TTL),
     );
     let goal = |history: &History| !lost_updates(history).is_empty() && refused(history) > 0;
-    let verdict = run_until(scenario, server(&[]).await, TTL, nemesis, goal).await;
+    let verdict = run_until(
+        scenario,
+        server(&[]).await,
+        TTL,
+        nemesis,
+        Protection::Default,
+        goal,
+    )
+    .await;
     assert!(
         !verdict.found_by("lost").is_empty() && verdict.refused > 0,
         "{scenario}: {verdict}"
@@ -303,21 +322,33 @@ async fn a_restart_with_every_write_synced_is_safe() {
 }
 
 #[tokio::test]
-async fn a_restart_without_persistence_breaks_exclusion() {
+async fn a_restart_without_persistence_breaks_exclusion_if_the_protection_is_off() {
     let store = server(&[]).await;
-    assert_broken("restart, no persistence", store, Nemesis::RestartServer).await;
+    assert_broken_with(
+        Protection::Off,
+        "restart, no persistence",
+        store,
+        Nemesis::RestartServer,
+    )
+    .await;
 }
 
 #[tokio::test]
-async fn a_power_cut_with_everysec_breaks_exclusion() {
+async fn a_power_cut_with_everysec_breaks_exclusion_if_the_protection_is_off() {
     let store = server(&["--appendonly", "yes", "--appendfsync", "everysec"]).await;
-    assert_broken("power cut, fsync everysec", store, Nemesis::PowerCut).await;
+    assert_broken_with(
+        Protection::Off,
+        "power cut, fsync everysec",
+        store,
+        Nemesis::PowerCut,
+    )
+    .await;
 }
 
 #[tokio::test]
-async fn eviction_breaks_exclusion() {
+async fn eviction_breaks_exclusion_if_the_protection_is_off() {
     let store = server(&["--maxmemory-policy", "allkeys-random"]).await;
-    assert_broken("keys evicted", store, Nemesis::FillMemory).await;
+    assert_broken_with(Protection::Off, "keys evicted", store, Nemesis::FillMemory).await;
 }
 
 #[tokio::test]
@@ -326,8 +357,14 @@ async fn deleting_the_keys_breaks_exclusion() {
 }
 
 #[tokio::test]
-async fn flushing_the_server_breaks_exclusion() {
-    assert_broken("server flushed", server(&[]).await, Nemesis::Flush).await;
+async fn flushing_the_server_breaks_exclusion_if_the_protection_is_off() {
+    assert_broken_with(
+        Protection::Off,
+        "server flushed",
+        server(&[]).await,
+        Nemesis::Flush,
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -401,7 +438,13 @@ async fn a_manual_sentinel_failover_does_not_break_fencing() {
 #[tokio::test]
 async fn promoting_a_lagging_replica_breaks_exclusion() {
     let nemesis = Nemesis::LossyFailover(Duration::from_millis(300));
-    assert_broken("master-replica: lagging replica", pair().await, nemesis).await;
+    assert_broken_with(
+        Protection::Off,
+        "master-replica: lagging replica",
+        pair().await,
+        nemesis,
+    )
+    .await;
     assert_loses_writes("Sentinel: lagging replica", sentinel().await, nemesis).await;
     assert_loses_writes("Cluster: lagging replica", cluster().await, nemesis).await;
 }

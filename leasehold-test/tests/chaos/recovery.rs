@@ -18,7 +18,9 @@ const FAILOVERS: [Nemesis; 3] = [
 ];
 
 async fn kill_holders(mut servers: Deployment, replicas: &str) {
-    let (temp, url) = (tempfile::tempdir().unwrap(), servers.url());
+    // By default, each new master would wait until the long leases of the killed processes had ended.
+    let url = servers.url() + "?failover_grace=off";
+    let temp = tempfile::tempdir().unwrap();
     let dir = temp.path().to_str().unwrap();
     let random = RefCell::new(Random::seeded("recovery"));
     let (kills, has_faults) = (Cell::new(0), Cell::new(true));

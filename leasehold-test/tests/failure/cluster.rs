@@ -124,7 +124,7 @@ async fn a_redirected_waiter_sees_a_release_during_slot_migration() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unreplicated_hold_is_lost_after_a_cluster_failover() {
+async fn an_unreplicated_hold_is_restored_after_a_cluster_failover() {
     let mut cluster = Cluster::start().await;
     let client = client(&cluster).await;
     let before = cluster.master_of("x", None).await;
@@ -136,7 +136,11 @@ async fn an_unreplicated_hold_is_lost_after_a_cluster_failover() {
     cluster.servers[before].kill();
     cluster.servers[before + 3].resume();
     cluster.wait_for_failover(before, "x").await;
-    step("the loss", guard.lost()).await;
+    eventually("the hold is restored", async || {
+        cluster.servers[before + 3].keys().await == ["x"]
+    })
+    .await;
+    guard.release().await.unwrap();
 }
 
 /// Report: <https://github.com/redisson/redisson/issues/7264>

@@ -174,7 +174,7 @@ async fn the_releases_at_exit_are_sent_together() {
 async fn the_exit_does_not_repeat_a_release_that_close_has_waited_for() {
     let server = Server::start().await;
     let proxy = Arc::new(Proxy::start(server.port()).await);
-    let link = Arc::clone(&proxy);
+    let (link, before) = (Arc::clone(&proxy), server.calls("evalsha").await);
     let report = tokio::task::spawn_blocking(move || {
         let builder = blocking::Client::builder().key_tracking(false);
         let client = builder.call_timeout(WAIT).connect(&link.url()).unwrap();
@@ -185,5 +185,5 @@ async fn the_exit_does_not_repeat_a_release_that_close_has_waited_for() {
     assert_eq!(report.await.unwrap().unreleased, 1);
     assert_eq!(proxy.connections(), 1);
     // The probe, the client record, the acquire and the release.
-    assert_eq!(server.calls("evalsha").await, 4);
+    assert_eq!(server.calls("evalsha").await - before, 4);
 }

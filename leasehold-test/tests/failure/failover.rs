@@ -44,7 +44,7 @@ async fn a_hold_is_lost_after_reconnecting_to_a_server_without_it() {
 }
 
 #[tokio::test]
-async fn failover_to_a_stale_replica_breaks_exclusion() {
+async fn failover_to_a_stale_replica_breaks_exclusion_without_the_protection() {
     let mut master = Server::start_with(&NO_SYNC_DELAY).await;
     let port = master.port().to_string();
     let replica = Server::start_with(&["--replicaof", "127.0.0.1", &port]).await;
@@ -58,7 +58,7 @@ async fn failover_to_a_stale_replica_breaks_exclusion() {
     replica.query::<()>(&["REPLICAOF", "NO", "ONE"]).await;
     let lost = before.mutex("lost").lock().await.unwrap();
     master.kill();
-    let after = connect(&replica.url()).await;
+    let after = connect(&(replica.url() + "?failover_grace=off")).await;
     assert!(after.mutex("known").try_lock().await.unwrap().is_none());
     let second = after.mutex("lost").try_lock().await.unwrap();
     let second = second.expect("the hold was not replicated");

@@ -83,7 +83,7 @@ async fn the_client_switches_from_a_hung_master_after_failover() {
 }
 
 #[tokio::test]
-async fn an_unreplicated_hold_is_lost_after_a_sentinel_failover() {
+async fn an_unreplicated_hold_is_restored_after_a_sentinel_failover() {
     let group = Group::start().await;
     let client = connect(&group.url()).await;
     let guard = client.mutex("x").ttl(LONG).lock().await.unwrap();
@@ -99,7 +99,12 @@ async fn an_unreplicated_hold_is_lost_after_a_sentinel_failover() {
         }
     }
     group.fail_over().await;
-    step("the loss", guard.lost()).await;
+    let master = &group.servers[group.master().await];
+    eventually("the hold is restored", async || {
+        master.keys().await == ["x"]
+    })
+    .await;
+    guard.release().await.unwrap();
 }
 
 #[tokio::test]

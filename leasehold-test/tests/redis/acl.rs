@@ -318,8 +318,13 @@ async fn outcomes_without(missing: &'static str) -> [Vec<&'static str>; 2] {
     query::<()>(&mut raw, &["SELECT", "2"]).await;
     for key in query::<Vec<String>>(&mut raw, &["KEYS", "*"]).await {
         let left: i64 = query(&mut raw, &["PTTL", &key]).await;
-        let number = ["redisson_lock_token:", "app:latch", "app:counter"];
-        let stays = number.iter().any(|begin| key.starts_with(begin));
+        let lasting = [
+            "redisson_lock_token:",
+            "app:latch",
+            "app:counter",
+            "app:leasehold:roster",
+        ];
+        let stays = lasting.iter().any(|begin| key.starts_with(begin));
         assert!(stays || left != -1, "without {missing}, {key} has no TTL");
     }
     [refused, degraded]

@@ -67,6 +67,7 @@ async fn apply_fix(server: &Server, finding: &Finding) {
 #[tokio::test]
 async fn a_healthy_server_has_no_findings_and_is_not_modified() {
     let server = Server::start_with(&DURABLE).await;
+    server.query::<()>(&["FLUSHALL"]).await;
     let before: u64 = server.query(&["LASTSAVE"]).await;
     let all = examine(&server.url()).await;
     assert_eq!(all.len(), 1, "{all:#?}");
@@ -229,7 +230,11 @@ async fn a_missing_command_is_reported() {
         (&["GETEX"], &[(warning, Topic::Commands)]),
         (
             &["EVALSHA", "EVAL"],
-            &[(error, Topic::Commands), (error, Topic::Locking)],
+            &[
+                (error, Topic::Commands),
+                (error, Topic::Locking),
+                (Severity::Note, Topic::Unseen),
+            ],
         ),
     ];
     for (commands, expected) in cases {
@@ -260,7 +265,7 @@ async fn each_missing_acl_rule_is_reported() {
     query::<()>(&mut raw, &user).await;
     let all = examine().await;
     let topics: Vec<_> = all[0].findings.iter().map(|it| it.topic).collect();
-    assert_eq!(topics, [Topic::Unseen], "{all:#?}");
+    assert_eq!(topics, [Topic::Unseen, Topic::Failover], "{all:#?}");
     assert!(!format!("{all:?}").contains("change-me"));
 
     let is_rule = |word: &&&str| word.starts_with(['+', '~', '&']);

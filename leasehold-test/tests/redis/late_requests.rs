@@ -99,7 +99,10 @@ impl Fixture {
     }
 
     async fn erase_holds(&self) {
-        self.server.query::<()>(&["FLUSHALL"]).await;
+        // After a flush, the client would restore its holds.
+        for key in self.server.keys().await {
+            self.server.query::<()>(&["DEL", &key]).await;
+        }
         if matches!(self.lock, Lock::Permit | Lock::Semaphore) {
             self.server.query::<()>(&["SET", "x", "1"]).await;
         }

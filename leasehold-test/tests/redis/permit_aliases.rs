@@ -38,7 +38,7 @@ async fn a_permit_of_an_older_client_is_no_collision_with_a_counter() {
 async fn a_semaphore_needs_no_permission_for_its_alias() {
     for (name, alias_mark) in [("x", MARKS[2]), ("{x}", MARKS[1])] {
         let server = Server::start().await;
-        let keys = format!("~{name} ~{{x}}:timeout ~leasehold:client:*");
+        let keys = format!("~{name} ~{{x}}:timeout ~leasehold:*");
         let user = format!("ACL SETUSER app on >secret +@all allchannels {keys}");
         server.query::<()>(&Vec::from_iter(user.split(' '))).await;
         add_foreign_permit(&server, name, alias_mark).await;

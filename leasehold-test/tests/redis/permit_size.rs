@@ -8,7 +8,9 @@ use leasehold_test::{LONG, Server, long_timeouts, spawn, step, waiters_parked};
 #[tokio::test]
 async fn a_waiter_restores_the_semaphore_after_a_restart() {
     let mut server = Server::start().await;
-    let client = long_timeouts().connect(&server.url()).await.unwrap();
+    // By default, the holder would restore the semaphore along with its permits.
+    let builder = long_timeouts().failover_grace_off();
+    let client = builder.connect(&server.url()).await.unwrap();
     // The lease outlasts the hang guard, so its expiry cannot be what wakes the waiter.
     let lease = Duration::from_secs(3600);
     let semaphore = client.permit_semaphore("s").size(2);

@@ -611,6 +611,8 @@ async fn a_hold_that_lost_one_of_its_permits_is_lost() {
 async fn run_all_operations(url: &str) -> leasehold::Result<bool> {
     let connect = async || Client::builder().prefix("app:").connect(url).await;
     let (one, two) = (connect().await?, connect().await?);
+    // The first grant under a new prefix is rolled back, for which a permit needs further rules.
+    one.mutex("first").lock().await?.release().await?;
     let (ours, theirs) = (one.permit_semaphore("s"), two.permit_semaphore("s"));
     ours.set_permits(1).await?;
     let held = ours.fixed_lease(LONG).acquire().await?;

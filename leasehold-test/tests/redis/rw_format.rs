@@ -408,16 +408,16 @@ async fn force_unlock_rejects_a_key_that_is_not_a_read_write_lock() {
 /// Redisson: `RedissonLockExpirationRenewalTest` (`testWriteLockAfterTimeout`,
 /// `testReadLockAfterTimeout`).
 #[tokio::test]
-async fn read_and_write_holds_are_lost_after_flushall_and_can_be_reacquired() {
+async fn read_and_write_holds_can_be_released_and_reacquired_after_flushall() {
     let fixture = Fixture::new().await;
     let lock = fixture.client.rw_lock("rw").ttl(TTL);
     for _ in 0..2 {
         let reader = lock.read().await.unwrap();
         fixture.server.query::<()>(&["FLUSHALL"]).await;
-        assert!(matches!(reader.release().await, Err(Error::Lost(_))));
+        reader.release().await.unwrap();
         let writer = lock.write().await.unwrap();
         fixture.server.query::<()>(&["FLUSHALL"]).await;
-        assert!(matches!(writer.release().await, Err(Error::Lost(_))));
+        writer.release().await.unwrap();
     }
     // Renewal still works for a later hold.
     let reader = lock.read().await.unwrap();

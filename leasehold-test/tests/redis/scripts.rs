@@ -354,8 +354,9 @@ async fn a_missing_permission_is_not_busy_and_leaves_no_lock() {
 fn no_script_writes_after_publishing() {
     let mut publishing = 0;
     for (name, text) in testing::scripts() {
-        // These start with another release script, which is checked separately.
+        // These start with another script, which is checked separately.
         let own = [
+            "-- Acquires permits again",
             "-- The queue of a fair lock",
             "-- Rolls back the requests of a writer",
         ];

@@ -25,7 +25,10 @@ async fn tracked_lock(client: &Client, name: &str) -> MutexGuard {
 async fn deletion_eviction_and_a_flush_are_pushed_to_the_holder() {
     let server = Server::start_with(&["--maxmemory-policy", "allkeys-random"]).await;
     for renewal_thread in [true, false] {
-        let builder = Client::builder().renewal_thread(renewal_thread);
+        // By default, the holder would restore its lock after a flush or an eviction.
+        let builder = Client::builder()
+            .failover_grace_off()
+            .renewal_thread(renewal_thread);
         let client = builder.connect(&server.url()).await.unwrap();
         let guard = tracked_lock(&client, "own").await;
         client.force_unlock("own").await.unwrap();

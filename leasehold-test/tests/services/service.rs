@@ -93,7 +93,9 @@ impl Service {
                     break;
                 }
             }
-            keys.retain(|key| !key.starts_with("leasehold:client:"));
+            keys.retain(|key| {
+                !key.starts_with("leasehold:client:") && !key.starts_with("leasehold:roster")
+            });
             shards.push(keys);
         }
         shards

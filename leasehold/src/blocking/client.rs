@@ -512,13 +512,23 @@ impl ClientBuilder {
         Self { inner }
     }
 
-    /// Keeps locks exclusive when a restart or failover loses them. It is off by default.
+    /// Keeps locks exclusive when a restart or failover loses them, even if their holders cannot
+    /// restore them. It is off by default.
     ///
     /// See the async [`failover_grace`](crate::ClientBuilder::failover_grace).
     #[doc(alias = "grace_period")]
     #[must_use]
     pub fn failover_grace(self, longest_lease: Duration) -> Self {
         let inner = self.inner.failover_grace(longest_lease);
+        Self { inner }
+    }
+
+    /// Turns off the default protection against a loss of data, and any failover grace.
+    ///
+    /// See the async [`failover_grace_off`](crate::ClientBuilder::failover_grace_off).
+    #[must_use]
+    pub fn failover_grace_off(self) -> Self {
+        let inner = self.inner.failover_grace_off();
         Self { inner }
     }
 

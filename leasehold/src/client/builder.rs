@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::Client;
 use crate::engine::{self, Engine, Subscriptions};
 use crate::error::{Error, Result};
+use crate::model::grace::GraceSetting;
 use crate::model::{Name, Ttl, Wire};
 use crate::store::credentials::Login;
 use crate::store::memory::{Memory, MemoryStore};
@@ -129,7 +130,7 @@ pub struct ClientBuilder {
     pub(super) prefix: String,
     pub(super) label: String,
     replicas: Option<u32>,
-    pub(super) failover_grace: Option<Duration>,
+    pub(super) failover_grace: Option<GraceSetting>,
     pub(crate) login: Login,
     pub(crate) sentinel_login: Login,
     pub(super) tls: TlsConfig,
@@ -371,7 +372,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Keeps locks exclusive when a restart or failover loses them. It is off by default, unless the
+    /// Keeps locks exclusive when a restart or failover loses them, even if their holders cannot
+    /// [restore](crate::manual::data_loss) them. It is off by default, unless the
     /// [URL](StoreUrl#parameters) has the parameter `failover_grace`.
     ///
     /// On a new master, new locks and permits then pause until every lease that it may have
@@ -417,8 +419,28 @@ impl ClientBuilder {
     #[doc(alias = "grace_period")]
     #[must_use]
     pub fn failover_grace(mut self, longest_lease: Duration) -> Self {
-        self.failover_grace = Some(longest_lease);
+        self.failover_grace = Some(GraceSetting::Explicit(longest_lease));
         self
+    }
+
+    /// Turns off the default [protection against a loss of data](crate::manual::data_loss), and any
+    /// [failover grace](Self::failover_grace). The URL parameter `failover_grace=off` does the same.
+    ///
+    /// A restart, a flush or an eviction can then give a lock two holders. In return, new locks never
+    /// pause, and a client that holds a lock sends only its renewals.
+    #[must_use]
+    pub fn failover_grace_off(mut self) -> Self {
+        self.failover_grace = Some(GraceSetting::Off);
+        self
+    }
+
+    /// Returns the longest lease, if the client has a failover grace.
+    pub(super) fn longest_lease(&self) -> Option<Duration> {
+        self.failover_grace?.longest_lease()
+    }
+
+    pub(super) fn restores_locks(&self) -> bool {
+        self.failover_grace != Some(GraceSetting::Off)
     }
 
     /// Maps the addresses that Sentinel or Cluster advertises to addresses the client can reach.
@@ -654,8 +676,13 @@ impl ClientBuilder {
 
     /// Adds the URL's protection, checks what every connection needs, and logs the URL's warnings.
     pub(super) fn prepare(mut self, url: &StoreUrl) -> Result<Self> {
-        self.failover_grace = self.failover_grace.or_else(|| url.failover_grace());
-        self.replicas = self.replicas.or_else(|| url.replicas());
+        self.failover_grace = self
+            .failover_grace
+            .or(url.options.protection.failover_grace);
+        // A test can take the parameters of production, although its store has no replicas.
+        self.replicas = self
+            .replicas
+            .or_else(|| url.replicas().filter(|_| !url.is_memory()));
         self.url_ttl = url.lock_ttl();
         self.validate()?;
         tokio::runtime::Handle::try_current().map_err(|_| {
@@ -681,7 +708,7 @@ impl ClientBuilder {
 
     fn warn_of_long_ttl(&self) {
         let ttl = self.default_ttl();
-        if let Some(grace) = self.failover_grace.filter(|&grace| grace < ttl) {
+        if let Some(grace) = self.longest_lease().filter(|&grace| grace < ttl) {
             telemetry::long_default_ttl(ttl, grace);
         }
     }
@@ -727,7 +754,7 @@ impl ClientBuilder {
             ));
         }
         Ttl::renewed(self.default_ttl())?;
-        self.failover_grace.map(Ttl::of_grace).transpose()?;
+        self.longest_lease().map(Ttl::of_grace).transpose()?;
         if self.label.len() > MAX_LABEL_BYTES {
             return Err(Error::invalid(
                 &["label"],

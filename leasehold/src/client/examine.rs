@@ -46,7 +46,7 @@ impl ClientBuilder {
             };
             // This only validates the directory. A diagnosis releases no lock of another process.
             builder.open_recovery_dir(&url, config.id)?;
-            let mut settings = builder.redis_settings(&url, &config.client_info)?;
+            let mut settings = builder.redis_settings(&url, &config)?;
             settings.lazy = false;
             let mut reports = RedisStore::examine_url(&url, &settings, &builder.prefix).await?;
             let subscriptions = Arc::<Subscriptions>::default();

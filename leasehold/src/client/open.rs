@@ -13,9 +13,10 @@ use crate::store::closable::Closable;
 use crate::store::local::LocalStore;
 use crate::store::memory::{Memory, MemoryStore};
 use crate::store::recovery::{RecoveryDir, RecoveryFile};
+use crate::store::redis::RosterSettings;
 use crate::store::redis::{GraceSettings, RedisStore, Settings, UnknownErrors};
 use crate::store::url::{StoreUrl, Target};
-use crate::store::{EventHandler, SharedClientInfo, Store, renewal_runtime};
+use crate::store::{EventHandler, Store, renewal_runtime};
 use crate::telemetry;
 
 const DEFAULT_RECOVERY_DELAY: Duration = Duration::from_millis(500);
@@ -28,7 +29,7 @@ impl ClientBuilder {
             }
             let (subscriptions, config) = (Arc::<Subscriptions>::default(), self.config_for(&url)?);
             let events = Arc::clone(&subscriptions) as Arc<dyn EventHandler>;
-            let settings = self.redis_settings(&url, &config.client_info)?;
+            let settings = self.redis_settings(&url, &config)?;
             let store = RedisStore::connect(&url, settings, events).await?;
             let engine = Engine::start(Store::Redis(Closable::new(store)), subscriptions, config);
             // A restarted process may try its predecessor's lock only once, and then exit.
@@ -86,7 +87,7 @@ impl ClientBuilder {
                 Store::Local(store)
             }
             _ => {
-                let settings = self.redis_settings(url, &config.client_info)?;
+                let settings = self.redis_settings(url, &config)?;
                 let store = RedisStore::connect_lazy(url, settings, events)?;
                 Store::Redis(Closable::new(store))
             }
@@ -151,7 +152,8 @@ impl ClientBuilder {
             prefix: self.validate().map(|()| self.prefix.clone()),
             call_timeout: self.call_timeout,
             min_request_time: self.min_request_time,
-            longest_lease: self.failover_grace,
+            longest_lease: self.longest_lease(),
+            restores_locks: self.restores_locks(),
             default_ttl: self.default_ttl(),
             has_url_ttl: self.ttl.is_none() && self.url_ttl.is_some(),
             renewal_thread: self.renewal_thread,
@@ -162,11 +164,7 @@ impl ClientBuilder {
         }
     }
 
-    pub(super) fn redis_settings(
-        &self,
-        url: &StoreUrl,
-        client_info: &Arc<SharedClientInfo>,
-    ) -> Result<Settings> {
+    pub(super) fn redis_settings(&self, url: &StoreUrl, config: &EngineConfig) -> Result<Settings> {
         let tls = self.tls.with_url(url)?;
         if tls.is_insecure() {
             telemetry::config_warning(
@@ -179,7 +177,13 @@ impl ClientBuilder {
             connect_timeout: self.connect_timeout,
             response_timeout: self.response_timeout,
             replicas: self.replica_count(),
-            failover_grace: self.failover_grace.map(|longest_lease| GraceSettings {
+            roster: self.restores_locks().then(|| RosterSettings {
+                client: config.id,
+                prefix: self.prefix.clone(),
+                connection_name: self.connection_name(),
+                key_tracking: self.key_tracking,
+            }),
+            failover_grace: self.longest_lease().map(|longest_lease| GraceSettings {
                 longest_lease,
                 prefix: self.prefix.clone(),
                 replicas: self.replica_count(),
@@ -197,7 +201,7 @@ impl ClientBuilder {
             lazy: self.lazy,
             renewal_runtime: self.renewal_thread.then(renewal_runtime).flatten(),
             connection_name: self.connection_name(),
-            client_info: Arc::clone(client_info),
+            client_info: Arc::clone(&config.client_info),
             closed: Arc::default(),
             unknown_errors: UnknownErrors::default(),
         })

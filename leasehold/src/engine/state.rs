@@ -8,10 +8,12 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
+use super::context::departure::Departure;
 use super::context::shared::{Shared, SharedConfig};
 use super::context::shutdown::ShutdownReason;
 use super::hold::client_record::RecordRefresher;
 use super::hold::disconnect::disconnect_after_close;
+use super::hold::restore::Restorer;
 use super::hold::watchdog::Watchdog;
 use super::incident::gauges::sample_gauges;
 use super::incident::waits::Waits;
@@ -51,6 +53,7 @@ pub(crate) struct EngineConfig {
     pub(crate) call_timeout: Duration,
     pub(crate) min_request_time: Duration,
     pub(crate) longest_lease: Option<Duration>,
+    pub(crate) restores_locks: bool,
     pub(crate) renewal_thread: bool,
     pub(crate) key_tracking: bool,
     pub(crate) url: Option<StoreUrl>,
@@ -61,6 +64,8 @@ pub(crate) struct EngineConfig {
 pub(crate) struct Engine {
     pub(super) shared: Arc<Shared>,
     pub(super) watchdog: Arc<Watchdog>,
+    /// `None` if the user has turned the default protection off.
+    pub(super) restorer: Option<Arc<Restorer>>,
     pub(super) wait_queues: WaitQueues,
     pub(super) quorum_locks: QuorumLocks,
     pub(super) turns: Arc<Turns>,
@@ -139,6 +144,9 @@ impl Engine {
         );
         shared.reaper.spawn(serve);
         Arc::new(Self {
+            restorer: config
+                .restores_locks
+                .then(|| Restorer::new(&shared, &watchdog, &subscriptions)),
             watchdog,
             heartbeats,
             recovery: config.recovery.map(|files| Recovery::start(&shared, files)),
@@ -311,7 +319,7 @@ impl Engine {
     pub(crate) async fn read_pause(
         &self,
         name: Option<&str>,
-        longest_lease: Duration,
+        longest_lease: Option<Duration>,
     ) -> Result<PauseReading> {
         let name = name.map(|name| self.name(name)).transpose()?;
         let (shared, prefix) = (&self.shared, self.prefix()?);
@@ -367,7 +375,8 @@ impl Drop for ShutdownDetector {
                 .trigger(ShutdownReason::RuntimeShutDown, &shared.store)
                 && let Some(watchdog) = self.watchdog.upgrade()
             {
-                drop(disconnect_after_close(&shared, watchdog.holds()));
+                let _closing = disconnect_after_close(&shared, watchdog.holds());
+                drop(Departure::of(&shared));
             }
             Arc::clone(&shared.reaper.exit).on_shutdown();
         }
@@ -377,6 +386,10 @@ impl Drop for ShutdownDetector {
 impl Drop for Engine {
     fn drop(&mut self) {
         let reason = ShutdownReason::LastHandleDropped;
-        self.shared.shutdown.trigger(reason, &self.shared.store);
+        if self.shared.shutdown.trigger(reason, &self.shared.store)
+            && let Some(departure) = Departure::of(&self.shared)
+        {
+            self.shared.reaper.spawn(departure.run());
+        }
     }
 }

@@ -20,7 +20,7 @@ pub use loss::{Loss, LostError};
 pub use quorum::{Answer, QuorumError};
 pub use refusal::Refusal;
 pub use timeout::TimeoutError;
-pub(crate) use unavailable::EarlyEnd;
+pub(crate) use unavailable::{EarlyEnd, PauseKind};
 pub use unavailable::{Pause, UnavailableKind};
 
 /// The most bytes of a reply that an error quotes.
@@ -240,6 +240,10 @@ impl Error {
         Box::pin(select_all(ends).map(drop))
     }
 
+    pub(crate) fn pause_kind(&self) -> Option<PauseKind> {
+        self.as_pause().map(Pause::kind)
+    }
+
     fn as_pause(&self) -> Option<&Pause> {
         match self {
             Self::Unavailable {
@@ -356,10 +360,20 @@ impl Error {
             "{server} is in its failover grace ({cause}), and grants no lock for another \
              {remaining:.1?}"
         );
-        Self::unavailable_as(
-            UnavailableKind::Pause(Pause::new(remaining, early_end)),
-            message,
-        )
+        Self::paused(message, PauseKind::Grace, remaining, early_end)
+    }
+
+    /// Creates the error of a master that grants no lock for the `remaining` time, or until `early_end`.
+    pub(crate) fn paused(
+        message: String,
+        kind: PauseKind,
+        remaining: Duration,
+        early_end: impl Fn() -> EarlyEnd + Send + Sync + 'static,
+    ) -> Self {
+        // A retry without any delay could run forever on a paused clock.
+        let remaining = remaining.max(Duration::from_millis(1));
+        let pause = Pause::new(kind, remaining, early_end);
+        Self::unavailable_as(UnavailableKind::Pause(pause), message)
     }
 
     /// Sets the source of an [`Error::Unavailable`].

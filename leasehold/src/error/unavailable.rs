@@ -26,8 +26,8 @@ use std::time::Duration;
 pub enum UnavailableKind {
     /// The store is unreachable, or cannot serve requests for a reason that no other kind covers.
     Outage,
-    /// The master works, but grants no lock during its [failover
-    /// grace](crate::ClientBuilder::failover_grace).
+    /// The master works, but grants no lock while its clients [restore](crate::manual::data_loss) theirs,
+    /// or during its [failover grace](crate::ClientBuilder::failover_grace).
     Pause(Pause),
     /// The server has refused a new connection for now, for example because it has too many clients.
     LoginRefused,
@@ -42,22 +42,39 @@ pub enum UnavailableKind {
 #[derive(Clone)]
 pub struct Pause(Arc<dyn PauseState>);
 
+/// Why a master grants no lock.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum PauseKind {
+    /// The client has the setting `failover_grace`.
+    Grace,
+    /// The era of the roster is closed.
+    Restoring,
+    /// The server has just evicted keys. The caller's grant counts if its key lasts until the end.
+    Tentative,
+}
+
 /// Hides the fields from the compiler's search for auto traits, whose depth limits how deeply a program
 /// can nest its futures.
 trait PauseState: Send + Sync {
+    fn kind(&self) -> PauseKind;
+
     fn remaining(&self) -> Duration;
 
     /// Creates a future for each caller, because the clones of an error share this value.
     fn early_end(&self) -> EarlyEnd;
 }
 
-impl<F: Fn() -> EarlyEnd + Send + Sync> PauseState for (Duration, F) {
-    fn remaining(&self) -> Duration {
+impl<F: Fn() -> EarlyEnd + Send + Sync> PauseState for (PauseKind, Duration, F) {
+    fn kind(&self) -> PauseKind {
         self.0
     }
 
+    fn remaining(&self) -> Duration {
+        self.1
+    }
+
     fn early_end(&self) -> EarlyEnd {
-        self.1()
+        self.2()
     }
 }
 
@@ -66,16 +83,21 @@ pub(crate) type EarlyEnd = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
 
 impl Pause {
     pub(super) fn new(
+        kind: PauseKind,
         remaining: Duration,
         early_end: impl Fn() -> EarlyEnd + Send + Sync + 'static,
     ) -> Self {
-        Self(Arc::new((remaining, early_end)))
+        Self(Arc::new((kind, remaining, early_end)))
     }
 
-    /// Returns the time that was left of the pause when the call failed.
+    /// Returns the time that was left of the pause when the call failed. It can end earlier.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.0.remaining()
+    }
+
+    pub(super) fn kind(&self) -> PauseKind {
+        self.0.kind()
     }
 
     pub(super) fn early_end(&self) -> EarlyEnd {

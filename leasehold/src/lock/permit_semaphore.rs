@@ -119,12 +119,13 @@ impl PermitSemaphore {
     ///
     /// # Data loss
     ///
-    /// A waiter restores the semaphore at its next request: after a reconnect or a release, or when
-    /// the earliest lease that it saw ends. Holders whose permits were lost keep running until they
-    /// detect the loss, so more than `size` of them can briefly overlap.
+    /// Holders [restore](crate::manual::data_loss) their permits, and the semaphore with them. A
+    /// waiter creates it at its next request: after a reconnect or a release, or when the earliest
+    /// lease that it saw ends.
     ///
-    /// If the server evicts the held permits but not the count, the total stays lower by those
-    /// permits until you call `set_permits`.
+    /// If the server evicts the permits of a crashed holder but not the count, the total stays lower
+    /// by those permits until you call `set_permits`. That also applies to live holders if the total is
+    /// above the size.
     ///
     /// # Examples
     ///

@@ -35,6 +35,24 @@ use crate::error::{Error, Result};
 /// protocol, so all clients must use the same value.
 pub(crate) const SLACK: Duration = Duration::from_secs(2);
 
+/// A value of the setting `failover_grace`. Without one, a client has only the [roster](super::roster).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum GraceSetting {
+    /// The client has neither a grace nor the roster.
+    Off,
+    /// The client has both, and this is its longest lease.
+    Explicit(Duration),
+}
+
+impl GraceSetting {
+    pub(crate) fn longest_lease(self) -> Option<Duration> {
+        match self {
+            Self::Off => None,
+            Self::Explicit(lease) => Some(lease),
+        }
+    }
+}
+
 /// What the caller concludes from a successful reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Claim {
@@ -52,12 +70,15 @@ pub struct PauseReading {
     pub remaining: Duration,
     /// `false` if no client with the setting has reached the master. The whole grace then remains.
     pub has_started: bool,
+    /// The master waits for holders to restore their locks, which can end early.
+    pub is_restore: bool,
 }
 
 impl PauseReading {
     pub(crate) const NONE: Self = Self {
         remaining: Duration::ZERO,
         has_started: true,
+        is_restore: false,
     };
 }
 

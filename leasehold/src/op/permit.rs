@@ -97,6 +97,14 @@ impl Pool {
         Some(size)
     }
 
+    /// Returns `true` if the total is this many `permits` below the size, as after an eviction of the set.
+    fn lacks(&self, permits: i64, keys: &Keys) -> bool {
+        let size = keys.size.and_then(|it| i64::try_from(it.get()).ok());
+        self.available
+            .zip(size)
+            .is_some_and(|(available, size)| available + count(&self.acquired) + permits <= size)
+    }
+
     /// Counts the expired permits.
     fn expired(&self, now: i64) -> i64 {
         count(self.acquired.values().filter(|&&end| end <= now))
@@ -295,6 +303,51 @@ impl Operation for Acquire {
         } else if let Some(size) = restored {
             state.publish(self.keys.name.semaphore_channel(), size.to_string());
         }
+        Ok(Acquired::Held(None))
+    }
+}
+
+/// Like [`Acquire`], for permits that the store has lost. If the semaphore is missing and has no size, it
+/// adds them all the same. The total that creates it later then includes them. If the total lacks them,
+/// it adds them without changing the count.
+#[derive(Clone, Debug)]
+pub(crate) struct Restore {
+    pub(crate) acquire: Acquire,
+    /// It also adds them if too few are available, because a snapshot may have released ones.
+    pub(crate) may_overdraw: bool,
+}
+
+impl Operation for Restore {
+    const SCRIPT: Script = scripts::PERMIT_RESTORE;
+    type Reply = Acquired;
+
+    fn keys(&self) -> KeyList<'_> {
+        self.acquire.keys()
+    }
+
+    fn args(&self, out: &mut Args<'_>) {
+        out.text(if self.may_overdraw { "1" } else { "0" });
+        self.acquire.args(out);
+    }
+
+    fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
+        let Acquire { keys, hold, ttl } = &self.acquire;
+        let wanted = count(members(hold));
+        let mut overdraws = false;
+        if self.may_overdraw || !Pool::read_own(state, keys)?.lacks(wanted, keys) {
+            let reply = self.acquire.apply(state, now)?;
+            overdraws = self.may_overdraw && matches!(reply, Acquired::Busy(_));
+            if reply != Acquired::Missing && !overdraws {
+                return Ok(reply);
+            }
+        }
+        let mut pool = Pool::read(state, keys)?;
+        if overdraws {
+            let (present, _) = pool.count_of(hold, to_score(now.mono_ms));
+            pool.available = pool.available.map(|it| it - (wanted - present));
+        }
+        pool.extend_ttl(hold, end(*ttl, now));
+        pool.write(state, keys);
         Ok(Acquired::Held(None))
     }
 }

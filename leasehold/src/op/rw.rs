@@ -75,6 +75,14 @@ impl Read {
             keys,
         }
     }
+
+    /// Makes the request ignore the intents of waiting writers.
+    pub(crate) fn passing_writers(self) -> Self {
+        Self {
+            intents: None,
+            ..self
+        }
+    }
 }
 
 impl Operation for Read {
@@ -97,7 +105,7 @@ impl Operation for Read {
     }
 
     fn merge(&self, _is_hand_off: bool) -> Option<Merge> {
-        (self.count == 1 && self.write_hold.is_none()).then_some(Merge::AcquireReaders)
+        (self.intents.is_some() && self.write_hold.is_none()).then_some(Merge::AcquireReaders)
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {

@@ -44,6 +44,7 @@ macro_rules! fragments {
         function!("acquire_mutex(KEYS, ARGV)", fragments!(free_mutex), lua!("lua", mutex_acquire))
     };
     (acquire_plain) => { function!("acquire_mutex(KEYS, ARGV)", lua!("lua", plain_acquire)) };
+    (acquire_permits) => { function!("acquire_permits(KEYS, ARGV)", lua!("lua", permit_acquire)) };
     (release_mutex) => { function!("release_mutex(KEYS, ARGV)", lua!("lua", mutex_release)) };
     (release_rw) => { function!("release_rw(KEYS, ARGV)", lua!("lua", rw_release)) };
     (force_unlock_mutex) => {
@@ -182,6 +183,9 @@ scripts! {
     FLOAT_ADD = float_add: [errors, damaged, float];
     COUNTER_REPLACE = counter_replace: [errors, damaged, integer, float, number];
     PERMIT_ACQUIRE = permit_acquire: [permit_helpers, permit_expiry, time, format, publish];
+    PERMIT_RESTORE = permit_restore: [
+        permit_helpers, permit_expiry, time, format, publish, acquire_permits
+    ];
     PERMIT_RELEASE = permit_release: [permit_helpers, time, publish];
     PERMIT_RENEW = permit_renew: [errors, time, format];
     PERMIT_INSPECT = permit_inspect: [permit_helpers, permit_expiry, time];

@@ -1,5 +1,9 @@
 //! The events that a store reports without a request.
 
+use std::sync::Arc;
+
+use super::Holder;
+
 /// A notification, or a change in the state of a subscription or connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Event<'a> {
@@ -22,4 +26,9 @@ pub(crate) enum Event<'a> {
 /// Receives a store's events. The store calls it from its own tasks, so it must not block.
 pub(crate) trait EventHandler: Send + Sync + 'static {
     fn on_event(&self, event: Event<'_>);
+
+    /// Returns the client's holds, for as long as it can have any.
+    fn holder(&self) -> Option<Arc<dyn Holder>> {
+        None
+    }
 }

@@ -5,11 +5,13 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
-use futures_util::future::{BoxFuture, FutureExt};
+use futures_util::future::{BoxFuture, FutureExt, join};
 
 use crate::error::{Error, Result};
-use crate::model::Timestamp;
 use crate::model::grace::Claim;
+use crate::model::roster::Lease;
+use crate::model::{HoldId, Timestamp};
+use crate::sync::Mutex;
 
 /// The result of a request. After a failure, its error tells whether a retry can succeed.
 #[derive(Debug)]
@@ -76,6 +78,11 @@ pub(crate) struct RequestOptions {
     pub(crate) sets_deadline: bool,
     /// What a successful reply means for a lease. It decides when the reply counts after a failover.
     pub(crate) claim: Option<Claim>,
+    /// The lease that a successful reply starts or extends, if the master's roster must cover it.
+    pub(crate) lease: Option<Lease>,
+    /// The request is part of a recovery or a rollback. It makes no claim, and if it does not find its
+    /// hold, the store does not ask why.
+    pub(crate) is_recovery: bool,
     /// Once the request is executed, any failure must report an unknown outcome, even a permanent
     /// one such as a denied `WAIT`. That also makes the failure retryable.
     pub(crate) is_irrevocable: bool,
@@ -130,6 +137,8 @@ impl RequestOptions {
             in_flight: Arc::clone(in_flight),
             sets_deadline: false,
             claim: None,
+            lease: None,
+            is_recovery: false,
             is_irrevocable: false,
             optimistic: false,
             is_hand_off: false,
@@ -158,6 +167,19 @@ pub(crate) struct InFlight {
     /// The requests that can still be written, because their responses exist.
     live: AtomicU32,
     cause_of_delay: OnceLock<Box<Error>>,
+    recovery: OnceLock<Box<Mutex<Recovery>>>,
+}
+
+/// What a loss of data has meant for the requests of one hold.
+#[derive(Debug, Default)]
+struct Recovery {
+    /// A grant counts only if its key lasts until this time.
+    tentative_until: Option<Timestamp>,
+    /// When a request was sent that has found that key.
+    vetted_at: Option<Timestamp>,
+    /// A request has not found the hold, but no other client has had the lock, unless the hold is one of these
+    /// that were force-unlocked.
+    exclusive_except: Option<Arc<[HoldId]>>,
 }
 
 impl InFlight {
@@ -202,6 +224,46 @@ impl InFlight {
 
     pub(crate) fn cause_of_delay(&self) -> Option<Error> {
         self.cause_of_delay.get().map(|error| Error::clone(error))
+    }
+
+    pub(super) fn mark_tentative(&self, until: Timestamp) {
+        let mut recovery = self.recovery.get_or_init(Box::default).lock();
+        recovery.tentative_until = recovery.tentative_until.max(Some(until));
+        recovery.vetted_at = None;
+    }
+
+    pub(crate) fn tentative_until(&self) -> Option<Timestamp> {
+        self.recovery.get()?.lock().tentative_until
+    }
+
+    pub(crate) fn mark_vetted(&self, sent_at: Timestamp) {
+        self.recovery.get_or_init(Box::default).lock().vetted_at = Some(sent_at);
+    }
+
+    pub(super) fn vetted_at(&self) -> Option<Timestamp> {
+        self.recovery.get()?.lock().vetted_at
+    }
+
+    pub(super) fn mark_stayed_exclusive(&self, unlocked: Arc<[HoldId]>) {
+        self.recovery
+            .get_or_init(Box::default)
+            .lock()
+            .exclusive_except = Some(unlocked);
+    }
+
+    /// Forgets what earlier requests have found, because the hold may have been removed since.
+    pub(crate) fn reset_stayed_exclusive(&self) {
+        if let Some(recovery) = self.recovery.get() {
+            recovery.lock().exclusive_except = None;
+        }
+    }
+
+    pub(crate) fn has_stayed_exclusive(&self, hold: &HoldId) -> bool {
+        let unlocked = self
+            .recovery
+            .get()
+            .and_then(|it| it.lock().exclusive_except.clone());
+        unlocked.is_some_and(|it| !it.contains(hold))
     }
 
     fn replace(&self, current: u64, new: u64) {
@@ -263,6 +325,14 @@ impl<T: Send + 'static> Response<T> {
     /// Creates the response of a request that does not need the store.
     pub(crate) fn ready(reply: T) -> Self {
         Self::new(std::future::ready(Outcome::Done(reply)).boxed(), true)
+    }
+
+    /// Adds the reply to a `read` that was submitted just before, if it has one.
+    pub(crate) fn after<U: Send + 'static>(self, read: Response<U>) -> Response<(Option<U>, T)> {
+        let idempotent = self.idempotent;
+        let both = join(read, self)
+            .map(|(read, outcome)| outcome.map(|reply| (read.into_result().ok(), reply)));
+        Response::new(both.boxed(), idempotent)
     }
 
     /// Converts the reply. The outcome is unknown if `convert` cannot interpret it.

@@ -175,11 +175,12 @@ impl Telemetry {
     pub(crate) fn long_wait(
         &self,
         name: &Name,
-        waited: Duration,
-        waiters: usize,
+        (waited, waiters): (Duration, usize),
         holder: &HolderInfo,
+        is_paused: bool,
     ) {
         let cause = match holder.age {
+            _ if is_paused => "the master pauses new locks, because it may have lost some",
             Some(age) if age >= waited / 2 => {
                 "one holder has kept it for most of that time, and may hang"
             }
@@ -326,6 +327,22 @@ impl Telemetry {
                 cause = loss_cause(reason),
                 "lock lost: {}",
                 reason.message()
+            );
+        });
+    }
+
+    /// Reports that this client has written a hold again that the store had lost.
+    pub(crate) fn restored(self: &Arc<Self>, name: &Name, id: &HoldId) {
+        let (this, name, id) = (Arc::clone(self), name.clone(), id.clone());
+        relay(move || {
+            this.metrics.restored();
+            event!(
+                warn,
+                restored,
+                lock = name.as_str(),
+                hold = id.as_str(),
+                store = this.store,
+                "the store had lost the lock, which is restored"
             );
         });
     }

@@ -16,6 +16,7 @@ const HOLDS: &str = "leasehold_holds";
 const MARGIN: &str = "leasehold_renewal_margin_seconds";
 const LOSSES: &str = "leasehold_losses_total";
 const RECOVERED: &str = "leasehold_recovered_total";
+const RESTORED: &str = "leasehold_restored_total";
 const WAKES: &str = "leasehold_wakes_total";
 const VOTES: &str = "leasehold_votes_total";
 const RECONNECTS: &str = "leasehold_reconnects_total";
@@ -117,6 +118,7 @@ impl Metrics {
             losses(store, reason).increment(0);
         }
         Counter::new(RECOVERED, &[("store", store)]).increment(0);
+        Counter::new(RESTORED, &[("store", store)]).increment(0);
         Self {
             unlabeled: LockSeries::new(store, ""),
             labeled: Mutex::default(),
@@ -172,6 +174,10 @@ impl Metrics {
 
     pub(super) fn recovered(&self) {
         Counter::new(RECOVERED, &[("store", self.store)]).increment(1);
+    }
+
+    pub(super) fn restored(&self) {
+        Counter::new(RESTORED, &[("store", self.store)]).increment(1);
     }
 
     pub(super) fn woken(&self, cause: WakeCause) {
@@ -313,6 +319,7 @@ fn describe() {
     );
     Counter::describe(LOSSES, Unit::Count, "Locks lost, by reason");
     Counter::describe(RECOVERED, Unit::Count, "Locks of dead processes released");
+    Counter::describe(RESTORED, Unit::Count, "Locks restored after a loss of data");
     Counter::describe(WAKES, Unit::Count, "Waiter wakeups, by cause");
     Counter::describe(
         VOTES,

@@ -9,6 +9,7 @@ mod connections;
 mod labels;
 mod locks;
 mod metrics;
+mod pauses;
 mod recorder;
 mod relay;
 
@@ -22,5 +23,6 @@ pub(crate) use labels::{
 };
 pub(crate) use locks::{HolderInfo, RenewSpan, Telemetry, in_span};
 pub(crate) use metrics::{Presence, VoteCounters};
+pub(crate) use pauses::{evicting, limited_protection, pause_ended, pause_started};
 pub(crate) use recorder::HAS_METRICS;
 pub(crate) use relay::{emit, log, relay};

@@ -176,6 +176,13 @@ pub enum PermitCall {
         hold: HoldId,
         ttl: Duration,
     },
+    /// Writes the permits of `hold` again, after the store has lost them.
+    Restore {
+        name: String,
+        hold: HoldId,
+        ttl: Duration,
+        may_overdraw: bool,
+    },
     /// Releases the permits of `hold`.
     Release { name: String, hold: HoldId },
     /// Renews a batch of holds. Entries without a TTL are only checked.

@@ -12,6 +12,7 @@ mod inspect;
 mod memory;
 mod permits;
 pub mod quorum;
+mod roster;
 mod run_once;
 mod rw_writer;
 mod settings;
@@ -27,6 +28,7 @@ pub use memory::{
     Saved, age, contents, delete, free, hold_back_subscriptions, keys, meanwhile, members, persist,
     plant, records, restore, save, write,
 };
+pub use roster::{open_era_commands, roster_script};
 pub use run_once::{MarkCall, RunOnceCall, call_run_once, set_outcome};
 pub use rw_writer::{WriterCall, call_writer};
 pub use settings::{call_sized, call_with_token_ttl, raise_token};

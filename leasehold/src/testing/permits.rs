@@ -7,7 +7,7 @@ use crate::client::Client;
 use crate::error::Result;
 use crate::model::{Name, Ttl};
 use crate::op::permit::{
-    Acquire, Add, Batch, Delete, Inspect, Inspected, Keys, Release, SetAll, SetNew,
+    Acquire, Add, Batch, Delete, Inspect, Inspected, Keys, Release, Restore, SetAll, SetNew,
 };
 
 pub(super) async fn call(
@@ -20,6 +20,24 @@ pub(super) async fn call(
         PermitCall::Acquire { name, hold, ttl } => {
             let (keys, ttl) = (keys(name)?, Ttl::fixed(ttl)?);
             run(client, &Acquire { keys, hold, ttl }, acquired).await
+        }
+        PermitCall::Restore {
+            name,
+            hold,
+            ttl,
+            may_overdraw,
+        } => {
+            let (keys, ttl) = (keys(name)?, Ttl::fixed(ttl)?);
+            let acquire = Acquire { keys, hold, ttl };
+            run(
+                client,
+                &Restore {
+                    acquire,
+                    may_overdraw,
+                },
+                acquired,
+            )
+            .await
         }
         PermitCall::Release { name, hold } => {
             let keys = keys(name)?;

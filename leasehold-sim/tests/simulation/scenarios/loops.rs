@@ -375,7 +375,7 @@ async fn runs_after_restart(period: Duration, after: Duration) -> bool {
     sleep(after).await;
     assert!(!run.is_finished());
     restart_empty(server);
-    timeout(secs(2), run).await.is_some()
+    timeout(secs(4), run).await.is_some()
 }
 
 #[test]

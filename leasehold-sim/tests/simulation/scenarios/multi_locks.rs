@@ -33,6 +33,17 @@ fn five_hundred_free_members_of_any_kind_take_a_few_round_trips() {
         let servers = Deployment::start(Topology::Cluster, "").await;
         for (index, member) in KINDS.into_iter().enumerate() {
             let app = App::connect(Client::builder(), &servers.urls()[0]).await;
+            // A client's first lock on a master also makes it active there.
+            for name in names(20) {
+                app.client
+                    .mutex(&name)
+                    .lock()
+                    .await
+                    .unwrap()
+                    .release()
+                    .await
+                    .unwrap();
+            }
             let _distant = app.impair(Effect::Delay(ROUND_TRIP));
             let locks = MultiLock::of(names(500).map(|name| member(&app.client, &name)));
             let started = now();
@@ -104,6 +115,16 @@ fn no_script_has_more_than_a_thousand_locks() {
     simulate(async {
         let server = Server::start("").await;
         let app = App::connect(Client::builder(), &server.url()).await;
+        // The next reading of the roster is then a second away.
+        app.client
+            .mutex("first")
+            .lock()
+            .await
+            .unwrap()
+            .release()
+            .await
+            .unwrap();
+        sleep(millis(10)).await;
         let mut scripts = vec![];
         for count in [1000, 2500] {
             let () = server.query(&["CONFIG", "RESETSTAT"]).await;

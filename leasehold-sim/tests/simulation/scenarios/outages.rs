@@ -293,7 +293,9 @@ fn one_request_confirms_an_outage_to_all_waiters_behind_a_head_that_is_not_polle
             let time = time_to_fail(&process, calls.collect(), secs(2)).await;
             assert!(time < secs(2) + ROUND_TRIP * 3, "{name}: {time:?}");
             let refusals = server.info("errorstats", "errorstat_NOREPLICAS").await;
-            assert_eq!(refusals, "count=1", "{name}");
+            // The client also tries to read the roster four times per second.
+            let refusals: u32 = refusals.strip_prefix("count=").unwrap().parse().unwrap();
+            assert!((1..=1 + 2 * 4).contains(&refusals), "{name}: {refusals}");
             refuse_writes(&process.servers, false).await;
         }
     });

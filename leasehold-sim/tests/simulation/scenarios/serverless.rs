@@ -111,11 +111,11 @@ fn a_short_response_timeout_tolerates_less_replication_lag() {
 }
 
 /// Runs `program` in a new process. Like Upstash, its client has no key tracking.
-async fn start<F>(server: Server, program: impl FnOnce(Client) -> F) -> App
+async fn start<F>(url: &str, program: impl FnOnce(Client) -> F) -> App
 where
     F: Future<Output: Send> + Send + 'static,
 {
-    let app = App::connect(Client::builder().key_tracking(false), &server.url()).await;
+    let app = App::connect(Client::builder().key_tracking(false), url).await;
     leasehold_sim::testing::set_slow_poll(&app.client, true);
     drop(app.host.spawn(program(app.client.clone())));
     app
@@ -135,31 +135,40 @@ async fn take_command_count(server: Server) -> u64 {
     count
 }
 
-/// Measures `program` on several replicas for an hour, and compares it with a row of the manual.
+/// Measures `program` on several replicas, and compares it with a row of the manual.
 fn assert_monthly_commands<F>(row: &'static str, replicas: usize, program: fn(Client) -> F)
 where
     F: Future<Output: Send> + Send + 'static,
 {
-    simulate(async move {
-        let server = Server::start("hz 1").await;
-        let mut apps = vec![];
-        for _ in 0..replicas {
-            apps.push(start(server, program).await);
-        }
-        // The first runs also load their scripts.
-        sleep(secs(630)).await;
-        take_command_count(server).await;
-        sleep(HOUR).await;
-        let measured = take_command_count(server).await * MONTH.as_secs() / HOUR.as_secs();
-
-        let (_, cells) = MANUAL.split_once(&format!("| {row} | ")).unwrap();
-        let figure = cells.split(' ').next().unwrap().replace(',', "");
-        let documented: u64 = figure.parse().unwrap();
-        assert!(
-            measured.abs_diff(documented) <= documented / 10,
-            "{row}: {measured}"
-        );
-    });
+    let (_, cells) = MANUAL.split_once(&format!("| {row} | ")).unwrap();
+    for (parameters, cell) in ["", "?failover_grace=off"]
+        .into_iter()
+        .zip(cells.split('|'))
+    {
+        let documented: u64 = cell.trim().replace(',', "").parse().unwrap();
+        // A busy program repeats itself much sooner.
+        let time = if documented > 20_000_000 {
+            HOUR / 12
+        } else {
+            HOUR
+        };
+        simulate(async move {
+            let server = Server::start("hz 1").await;
+            let mut apps = vec![];
+            for _ in 0..replicas {
+                apps.push(start(&(server.url() + parameters), program).await);
+            }
+            // The first runs also load their scripts.
+            sleep(time / 6 + secs(30)).await;
+            take_command_count(server).await;
+            sleep(time).await;
+            let measured = take_command_count(server).await * MONTH.as_secs() / time.as_secs();
+            assert!(
+                measured.abs_diff(documented) <= documented / 10,
+                "{row}{parameters}: {measured}"
+            );
+        });
+    }
 }
 
 #[test]
@@ -209,8 +218,8 @@ fn a_job_on_a_timer_sends_the_documented_commands() {
 fn a_job_on_a_timer_runs_once_and_at_most_one_interval_late() {
     simulate(async {
         let server = Server::start("hz 1").await;
-        let _first = start(server, run_job_on_a_timer).await;
-        let _second = start(server, run_job_on_a_timer).await;
+        let _first = start(&server.url(), run_job_on_a_timer).await;
+        let _second = start(&server.url(), run_job_on_a_timer).await;
         let runs = async || server.query::<u64>(&["GET", "runs"]).await;
 
         let (time, _): (u64, u64) = server.query(&["TIME"]).await;
@@ -264,9 +273,9 @@ fn the_leader_recipe_sends_the_documented_commands() {
 fn the_leader_recipe_replaces_a_crashed_leader_within_ten_minutes() {
     simulate(async {
         let server = Server::start("hz 1").await;
-        let leader = start(server, lead_or_stand_by).await;
+        let leader = start(&server.url(), lead_or_stand_by).await;
         sleep(secs(99)).await;
-        let standby = start(server, lead_or_stand_by).await;
+        let standby = start(&server.url(), lead_or_stand_by).await;
         // The leader has just renewed its lock, which outlasts the standby's second attempt by a second.
         sleep(secs(2)).await;
         wire::kill(leader.host);

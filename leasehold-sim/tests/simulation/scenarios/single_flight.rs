@@ -5,6 +5,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
+use super::support::eventually;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use leasehold_sim::sim::time::{sleep, timeout};
@@ -68,8 +69,8 @@ fn all_waiters_share_the_first_failure() {
     simulate(async {
         let (computations, scripts) = stampede(10, true).await;
         assert_eq!(computations, 1);
-        // The calls of each client start with two shared reads.
-        assert!(scripts <= (2 + 4) * 10, "{scripts}");
+        // The calls of each client start with two shared reads. Each client also reads the roster.
+        assert!(scripts <= (2 + 4 + 1) * 10, "{scripts}");
     });
 }
 
@@ -100,6 +101,9 @@ fn a_token_is_sent_again_only_after_its_sender_was_killed() {
                 let call = async move { mutex.get_or_refresh(|it| it[0] > round, refresh).await };
                 calls.push((host, host.spawn(call)));
             }
+            // The server waits for a client that the previous round has killed.
+            let is_sent = async || sent.lock().unwrap().last().is_some_and(|it| it.0 == round);
+            eventually(secs(60), "the token is sent", is_sent).await;
             sleep(millis(500)).await;
             let sender = sent.lock().unwrap().last().unwrap().1;
             let victim = match round % 3 {
@@ -173,7 +177,8 @@ fn a_thousand_flights_leave_no_key_however_they_end() {
         // Only the records of the clients remain until their own TTL ends.
         living.client.close().await;
         sleep(secs(120)).await;
-        assert_eq!(server.query::<Vec<String>>(&["KEYS", "*"]).await, [""; 0]);
+        let keys: Vec<String> = server.query(&["KEYS", "*"]).await;
+        assert_eq!(keys, ["leasehold:roster"]);
     });
 }
 
@@ -221,6 +226,8 @@ fn a_waiter_does_not_accept_an_older_value_that_a_restart_brings_back() {
         sleep(secs(1)).await;
         server.kill();
         server.launch(&[]);
+        sleep(secs(5)).await;
+        drop(guard);
         assert_eq!(waiter.await.unwrap().unwrap(), Ok(vec![3]));
     });
 }

@@ -33,6 +33,18 @@ pub(crate) struct Server {
 impl Server {
     /// Starts a server with these additional lines in its configuration file.
     pub(crate) async fn start(settings: &str) -> Self {
+        let server = Self::start_unused(settings).await;
+        for command in leasehold_sim::testing::open_era_commands("") {
+            // A replica and a cluster node refuse the key.
+            let _ = server
+                .try_query::<()>(&Vec::from_iter(command.iter().map(String::as_str)))
+                .await;
+        }
+        server
+    }
+
+    /// Starts a server that no client has used, so that its first locks pause.
+    pub(crate) async fn start_unused(settings: &str) -> Self {
         let server = Self::configure(&format!("{DATA_SETTINGS}\n{settings}"));
         server.launch(&[]);
         server.check_clock().await;
@@ -126,6 +138,25 @@ impl Server {
 
     pub(crate) async fn set_config(self, setting: &str, value: &str) {
         let () = self.query(&["CONFIG", "SET", setting, value]).await;
+    }
+
+    /// Makes a server with a memory limit evict every key that its policy allows.
+    pub(crate) async fn evict_all(self) {
+        self.set_config("maxmemory", "1").await;
+        // One command evicts only for a limited time, but the simulated clock stands still.
+        let () = self.query(&["PING"]).await;
+        self.set_config("maxmemory", "1gb").await;
+    }
+
+    /// Makes a server with the policy `volatile-ttl` evict a key that is no lock.
+    pub(crate) async fn evict_one(self) {
+        let () = self.query(&["SETRANGE", "ballast", "8000000", "x"]).await;
+        // Both the TTL and the idle time make it the server's first choice.
+        let age = "redis.call('restore', KEYS[1], 5, redis.call('dump', KEYS[1]), 'replace', 'idletime', 86400)";
+        let () = self.query(&["EVAL", age, "1", "ballast"]).await;
+        self.set_config("maxmemory", "7mb").await;
+        let () = self.query(&["PING"]).await;
+        self.set_config("maxmemory", "1gb").await;
     }
 
     /// Runs a command that must succeed.

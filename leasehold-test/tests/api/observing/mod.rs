@@ -162,12 +162,16 @@ async fn trigger_all_telemetry(capture: &Capture) {
     server.restart().await;
     capture.event("reconnected", "commands").await;
     capture.event("reconnected", "announcements").await;
+    capture.event("restored", "").await;
+    capture.event("pause_ended", "").await;
+    server.query::<()>(&["DEL", "held"]).await;
     held.lost().await;
     drop(held);
     waiting.await.unwrap().unwrap().release().await.unwrap();
 
     recover_a_lock().await;
     wait_for_a_grace(capture).await;
+    lock_without_info(capture).await;
     tokio::task::spawn_blocking(wait_for_a_minute)
         .await
         .unwrap();
@@ -210,6 +214,18 @@ async fn wait_for_a_grace(capture: &Capture) {
     let remaining: u64 = events[0]["remaining_ms"].parse().unwrap();
     assert!((1..=4000).contains(&remaining), "{events:?}");
     assert!(events[0]["cause"].contains("first use"), "{events:?}");
+    client.close().await;
+}
+
+async fn lock_without_info(capture: &Capture) {
+    let server = Server::start().await;
+    server
+        .query::<()>(&["ACL", "SETUSER", "default", "-info"])
+        .await;
+    let client = Client::connect(&server.url()).await.unwrap();
+    let guard = client.mutex("i").lock().await.unwrap();
+    capture.event("limited_protection", "").await;
+    guard.release().await.unwrap();
     client.close().await;
 }
 

@@ -35,7 +35,7 @@ pub(super) struct Outcome {
 }
 
 impl Contest {
-    /// Connects both clients. Without a `failover_grace`, their leases outlast the test.
+    /// Connects both clients. Without a `failover_grace`, they have no protection, and their leases outlast the test.
     pub(super) async fn connect(
         injector: &Injector,
         store: &Store,
@@ -43,7 +43,7 @@ impl Contest {
     ) -> Self {
         let builder = match failover_grace {
             Some(longest_lease) => long_timeouts().failover_grace(longest_lease),
-            None => long_timeouts(),
+            None => long_timeouts().failover_grace_off(),
         };
         let builder = builder.replicas(injector.fault.replicas());
         let holder = match &injector.partition {

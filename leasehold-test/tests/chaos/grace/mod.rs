@@ -1,4 +1,4 @@
-//! Faults that lose locks: they cause two holders by default, and none with `failover_grace`.
+//! Faults that lose locks: they cause two holders with `failover_grace=off`, and none with a grace.
 
 mod contest;
 mod fault;
@@ -32,37 +32,37 @@ async fn assert_needs_the_grace(fault: Fault) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_empty_restart_is_safe_only_with_a_grace() {
+async fn an_empty_restart_is_safe_with_a_grace_and_not_with_off() {
     assert_needs_the_grace(Fault::EmptyRestart).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_from_a_snapshot_is_safe_only_with_a_grace() {
+async fn a_restart_from_a_snapshot_is_safe_with_a_grace_and_not_with_off() {
     assert_needs_the_grace(Fault::RestartFromSnapshot).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_flush_is_safe_only_with_a_grace() {
+async fn a_flush_is_safe_with_a_grace_and_not_with_off() {
     assert_needs_the_grace(Fault::Flush).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_crash_of_a_sentinel_master_is_safe_only_with_a_grace() {
+async fn a_crash_of_a_sentinel_master_is_safe_with_a_grace_and_not_with_off() {
     assert_needs_the_grace(Fault::SentinelCrash).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_forced_sentinel_failover_is_safe_only_with_a_grace() {
+async fn a_forced_sentinel_failover_is_safe_with_a_grace_and_not_with_off() {
     assert_needs_the_grace(Fault::ForcedFailover).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_master_that_is_cut_off_with_a_client_is_safe_only_with_a_grace() {
+async fn a_master_that_is_cut_off_with_a_client_is_safe_with_a_grace_and_not_with_off() {
     assert_needs_the_grace(Fault::Partition).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_crash_of_a_cluster_master_is_safe_only_with_a_grace() {
+async fn a_crash_of_a_cluster_master_is_safe_with_a_grace_and_not_with_off() {
     assert_needs_the_grace(Fault::ClusterCrash).await;
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use leasehold_test::history::event::now;
 use leasehold_test::history::{EventKind, History, Verdict};
+use leasehold_test::run::Protection;
 use leasehold_test::worker::{LATCH, LOCKS, MIN_HELD, PERMITS, SEMAPHORE};
 use leasehold_test::{Nemesis, Run};
 use tokio::time::{Instant, sleep};
@@ -34,7 +35,16 @@ pub(super) async fn assert_exclusive(fault: Fault) {
     let (mut injector, store) = Injector::start(fault).await;
     // The nemesis injects nothing here. It only selects the timeouts of a run with faults.
     let (nemesis, replicas) = (Nemesis::Flush, fault.replicas());
-    let mut run = Run::start_with(WORKER, &dir, store, TTL, nemesis, Some(TTL), replicas).await;
+    let mut run = Run::start_with(
+        WORKER,
+        &dir,
+        store,
+        TTL,
+        nemesis,
+        Protection::Grace(TTL),
+        replicas,
+    )
+    .await;
     if let Some(partition) = &injector.partition {
         run.spawn_with(partition.url(), partition.addresses());
     }

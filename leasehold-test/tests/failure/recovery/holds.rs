@@ -182,7 +182,9 @@ async fn a_later_holder_of_any_kind_keeps_its_lock() {
     let dead = host
         .holder(&["mutex", "plain", "read", "write", "fair"])
         .await;
-    let () = host.server.query(&["FLUSHALL"]).await;
+    for key in host.server.keys().await {
+        let () = host.server.query(&["DEL", &key]).await;
+    }
     let mut later = host.holder(&["mutex", "read"]).await;
     for (kind, name) in [("mutex", "plain"), ("plain", "write"), ("read", "fair")] {
         later.take(kind, name).await;

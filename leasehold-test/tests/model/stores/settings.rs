@@ -23,7 +23,7 @@ fn permit_step(random: &mut Random, names: &Names) -> Step {
         random_ttl(random),
     );
     let hold = random.one_of(&PERMITS).parse().unwrap();
-    let call = match random.between(0, 16) {
+    let call = match random.between(0, 19) {
         0 => return Foreign::age(random).into(),
         1 => return Foreign::Delete(name).into(),
         2..4 => PermitCall::Inspect { name, hold },
@@ -32,6 +32,12 @@ fn permit_step(random: &mut Random, names: &Names) -> Step {
             permits: *random.one_of(&[-1, 0, 2]),
         },
         6..8 => PermitCall::Acquire { name, hold, ttl },
+        8..11 => PermitCall::Restore {
+            name,
+            hold,
+            ttl,
+            may_overdraw: *random.one_of(&[false, true]),
+        },
         _ => random_permit_call(random, names, name, ttl),
     };
     match NonZeroU64::new(random.between(0, 4)) {

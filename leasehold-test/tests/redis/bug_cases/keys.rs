@@ -81,8 +81,8 @@ async fn every_mutex_operation_rejects_a_key_of_another_type(server: Server) {
                 let refused = matches!(error, Some(Error::Protocol(_)));
                 assert!(refused, "{kind} on a {name}: {call} returned {error:?}");
             }
-            // No call is retried.
-            assert_eq!(sent, errors.len() as u64, "{kind} on a {name}");
+            // No call is retried. A force-unlock first reads the holders.
+            assert_eq!(sent, errors.len() as u64 + 1, "{kind} on a {name}");
             assert_idle(&client, kind);
         }
         assert_eq!(

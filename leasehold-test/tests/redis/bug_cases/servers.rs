@@ -17,7 +17,7 @@ on_server! {
     operations_succeed_during_repeated_script_flushes,
     a_lock_is_released_after_a_restart with DURABLE,
     every_mutex_kind_renews_and_releases_when_out_of_memory,
-    every_evicted_lock_is_reported_as_lost,
+    every_evicted_lock_is_restored_or_reported_as_lost,
     a_release_in_another_database_does_not_grant_the_lock: current_thread,
 }
 
@@ -143,7 +143,7 @@ async fn every_mutex_kind_renews_and_releases_when_out_of_memory(server: Server)
 }
 
 /// Report: <https://github.com/samcook/RedLock.net/issues/101>
-async fn every_evicted_lock_is_reported_as_lost(server: Server) {
+async fn every_evicted_lock_is_restored_or_reported_as_lost(server: Server) {
     let client = client(&server).await;
     let mut raw = server.connection().await;
     query::<()>(
@@ -180,16 +180,12 @@ async fn every_evicted_lock_is_reported_as_lost(server: Server) {
     }
     query::<()>(&mut raw, &["CONFIG", "SET", "maxmemory", "0"]).await;
 
-    // Any command can evict more keys, so count them only after the limit is lifted.
-    let keys = server.keys().await;
-    let evicted = held.iter().filter(|(_, name)| !keys.contains(name)).count();
-    let lost = |held: &[(leasehold::MutexGuard, String)]| {
-        let lost = held
-            .iter()
-            .filter(|(guard, _)| guard.lease().state() == LeaseState::Lost);
-        lost.count()
-    };
-    eventually("every loss is reported", async || lost(&held) == evicted).await;
+    eventually("every evicted lock is back or lost", async || {
+        let keys = server.keys().await;
+        held.iter()
+            .all(|(guard, name)| keys.contains(name) || guard.lease().state() == LeaseState::Lost)
+    })
+    .await;
     for (guard, name) in held {
         let there = query::<u64>(&mut raw, &["EXISTS", &name]).await == 1;
         assert_eq!(guard.is_held(), there, "{name}");
@@ -212,6 +208,10 @@ async fn a_release_in_another_database_does_not_grant_the_lock(server: Server) {
     };
     let (a, b) = (client(&server).await, client(&server).await);
     let (a1, b1) = (there().await, there().await);
+    // The first grant in a database is rolled back, because its roster is missing.
+    for client in [&a1, &b1] {
+        drop(client.mutex("first").lock().await.unwrap());
+    }
     let held = a.mutex("x").lock().await.unwrap();
     let waiting = waiter(&b, &b.mutex("x")).await;
     let calls = server.calls("evalsha").await;

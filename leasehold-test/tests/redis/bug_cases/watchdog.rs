@@ -164,8 +164,8 @@ async fn ten_thousand_holds_are_renewed_in_batches(backend: Backend) {
         "{commands} commands for {renewals} renewals"
     );
     assert!(guards.iter().all(|guard| guard.is_held()));
-    // The extra key is the client record. Listing this many keys is too slow on a busy server.
-    assert_eq!(server.query::<u32>(&["DBSIZE"]).await, 10_001);
+    // The extra keys are the client record and the roster. Listing all keys is too slow on a busy server.
+    assert_eq!(server.query::<u32>(&["DBSIZE"]).await, 10_002);
     // Each hold is renewed once per period, a hundred at a time, and a few batches are not full.
     // The measurement can start and end in the middle of a period.
     let periods = begun.elapsed().as_secs() / (ttl / 3).as_secs() + 2;
@@ -175,7 +175,7 @@ async fn ten_thousand_holds_are_renewed_in_batches(backend: Backend) {
         sleep(Duration::from_millis(20)).await;
     }
     eventually("every lock is free", async || {
-        server.query::<u32>(&["DBSIZE"]).await <= 1
+        server.query::<u32>(&["DBSIZE"]).await <= 2
     })
     .await;
     assert_eq!(testing::stats(&client).watched, 0);

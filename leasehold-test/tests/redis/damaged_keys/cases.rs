@@ -404,6 +404,14 @@ pub(super) fn permits() -> Cases {
     let (keys, id) = (format!("2 {LOCK} {PERMITS}"), "c".repeat(16));
     requests.extend([
         Request::Eval("permit_acquire", format!("{keys} 3600000 c PUBLISH 3 {id}")),
+        Request::Eval(
+            "permit_restore",
+            format!("{keys} 1 3600000 c PUBLISH 3 {id}"),
+        ),
+        Request::Eval(
+            "permit_restore",
+            format!("{keys} 0 3600000 c PUBLISH 9 {id}"),
+        ),
         Request::Eval("permit_set", format!("{keys} more 1 c PUBLISH 3")),
     ]);
     let without_count = format!("ZADD {PERMITS} {FUTURE} {}", "a".repeat(16));

@@ -77,11 +77,10 @@ impl Harness {
     }
 
     pub(super) async fn snapshot(&mut self) -> BTreeMap<String, String> {
-        query(
-            &mut self.connection,
-            &["EVAL", include_str!("snapshot.lua"), "0"],
-        )
-        .await
+        let snapshot = ["EVAL", include_str!("snapshot.lua"), "0"];
+        let mut keys: BTreeMap<_, _> = query(&mut self.connection, &snapshot).await;
+        keys.remove("leasehold:roster");
+        keys
     }
 
     pub(super) async fn has_field(&mut self, key: &str, field: &[u8]) -> bool {

@@ -10,7 +10,10 @@ use super::front::{self, calls, error, reply};
 use super::{assert_fix, examine, only, topics};
 
 async fn all_keys(server: &Server) -> Vec<String> {
-    server.query(&["KEYS", "*"]).await
+    let mut keys: Vec<String> = server.query(&["KEYS", "*"]).await;
+    // The test kit has created this key.
+    keys.retain(|key| key != "leasehold:roster");
+    keys
 }
 
 #[tokio::test]

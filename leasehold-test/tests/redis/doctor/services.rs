@@ -98,7 +98,8 @@ async fn optional_commands_may_be_rejected_in_any_words() {
             optional.contains(&args[0]).then(|| error(message))
         });
         let all = examine(&front.await.url()).await;
-        let notes = [Topic::Commands, Topic::Unseen].map(|topic| (Severity::Note, topic));
+        let notes =
+            [Topic::Unseen, Topic::Commands, Topic::Unseen].map(|topic| (Severity::Note, topic));
         assert_eq!(topics(&all), notes);
         let seen = &only(&all, Topic::Commands).seen;
         assert!(
@@ -119,8 +120,9 @@ async fn a_proxy_that_rejects_all_other_commands_gets_a_useful_report() {
     });
     let all = examine(&front.await.url()).await;
     assert_eq!(all[0].what, "unknown role");
-    assert_eq!(topics(&all), [(Severity::Note, Topic::Unseen)]);
-    assert_fix(&all[0].findings[0], "maxmemory-policy is noeviction");
+    assert_eq!(topics(&all), [(Severity::Note, Topic::Unseen); 2]);
+    assert_eq!(all[0].findings[0].code, "limited_protection");
+    assert_fix(&all[0].findings[1], "maxmemory-policy is noeviction");
     assert_eq!(server.keys().await, [""; 0]);
 }
 

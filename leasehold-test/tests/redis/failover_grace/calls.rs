@@ -150,8 +150,10 @@ async fn a_lost_write_hold_does_not_cover_a_read() {
     let client = connect_after_grace(&server, &server.url()).await;
     let lock = client.rw_lock("x").owner(&client.owner()).fixed_lease(LONG);
     let writer = lock.write().await.unwrap();
-    server.query::<()>(&["FLUSHALL"]).await;
+    // A client does not restore a hold that it knows to be lost.
+    server.query::<()>(&["DEL", "x"]).await;
     assert!(matches!(writer.extend(LONG).await, Err(Error::Lost(_))));
+    server.query::<()>(&["FLUSHALL"]).await;
     in_grace(step("the read", lock.try_read()).await);
 }
 

@@ -104,12 +104,14 @@ async fn a_zero_limit_is_a_configuration_error() {
 }
 
 #[tokio::test]
-async fn the_documented_acl_needs_info_in_addition() {
+async fn the_grace_needs_the_info_of_the_documented_acl() {
     let server = Server::start().await;
     let manual = include_str!("../../../../leasehold/src/manual/operations.md");
     let user = manual.lines().find(|line| line.starts_with("ACL SETUSER "));
     let user = user.unwrap().replace("app:", "");
-    let rules = Vec::from_iter(user.split(' ').filter(|rule| *rule != "+client|setinfo"));
+    assert!(user.contains(" +info"));
+    let is_kept = |rule: &&str| !["+client|setinfo", "+info"].contains(rule);
+    let rules = Vec::from_iter(user.split(' ').filter(is_kept));
     // Without a prefix, the first pattern is `~*`, after which the server accepts no other.
     let is_redundant = |rule: &&str| rule.starts_with('~') && *rule != "~*";
     let rules = Vec::from_iter(rules.into_iter().filter(|rule| !is_redundant(rule)));
@@ -119,7 +121,6 @@ async fn the_documented_acl_needs_info_in_addition() {
         let is_denied = matches!(error, Error::Refused(Refusal::Permission(_)));
         assert!(is_denied && error.to_string().contains("INFO"), "{error}");
     }
-    assert!(manual.contains("| `failover_grace` | `+info`"));
     server
         .query::<()>(&["ACL", "SETUSER", "locks", "+info"])
         .await;

@@ -68,10 +68,10 @@ async fn subscribed(raw: &mut Raw, name: &str) {
     .await;
 }
 
-/// Returns every key except client records.
+/// Returns every key except client records and the roster.
 async fn locks(raw: &mut Raw) -> Vec<String> {
     let mut keys: Vec<String> = raw.query("KEYS *").await;
-    keys.retain(|key| !key.starts_with("leasehold:client:"));
+    keys.retain(|key| !key.starts_with("leasehold:"));
     keys
 }
 
@@ -88,17 +88,13 @@ async fn rejected_calls(raw: &mut Raw, command: &str) -> u64 {
     calls.map_or(0, |calls| calls.parse().unwrap())
 }
 
-async fn scripts_run(raw: &mut Raw) -> u64 {
-    let all = commands(raw).await;
-    let calls = all.split("cmdstat_evalsha:calls=").nth(1);
-    let calls = calls.and_then(|rest| rest.split(',').next());
-    calls.map_or(0, |calls| calls.parse().unwrap())
-}
-
 #[tokio::test]
 async fn an_uncontended_lock_and_unlock_are_two_requests_and_no_subscription() {
     let server = Server::start().await;
     let client = client(&server).await;
+    // The client is then active, and has loaded its scripts.
+    let first = client.mutex("first").lock().await.unwrap();
+    first.release().await.unwrap();
     let mut raw = raw(&server).await;
     let mut monitor = TcpStream::connect(("127.0.0.1", server.port()))
         .await
@@ -126,13 +122,15 @@ async fn an_uncontended_lock_and_unlock_are_two_requests_and_no_subscription() {
         if line.contains("\"EXISTS\"") {
             break;
         }
-        if !line.contains("\"HGETALL\"") && !line.contains("\"PTTL\"") {
+        // The client reads the roster on a timer.
+        let others = ["\"HGETALL\"", "\"PTTL\"", "\"read\"", "\"SCRIPT\""];
+        if !others.iter().any(|word| line.contains(word)) {
             ours.push(line);
         }
     }
     let commands = ours.iter().filter_map(|line| line.split('"').nth(1));
     let commands: Vec<_> = commands.collect();
-    assert_eq!(commands, ["SCRIPT", "EVALSHA", "HDEL", "PUBLISH"]);
+    assert_eq!(commands, ["EVALSHA", "HGET", "HDEL", "PUBLISH"]);
     let list: String = raw.query("CLIENT LIST").await;
     assert_eq!(list.matches(" name=leasehold").count(), 1, "{list}");
 }
@@ -270,15 +268,18 @@ async fn a_waiter_is_woken_when_a_disconnect_races_with_the_release() {
 
 /// Redisson: `RedissonLockExpirationRenewalTest` (`testLockAfterTimeout`).
 #[tokio::test]
-async fn a_restart_with_data_loss_is_detected_and_locking_resumes() {
+async fn a_lock_survives_a_restart_with_data_loss_and_locking_resumes() {
     let mut server = Server::start().await;
     let client = client(&server).await;
     let mutex = client.mutex("forgot").ttl(LONG);
     let guard = mutex.lock().await.unwrap();
     server.kill();
     server.restart().await;
-    timeout(HANG, guard.lost()).await.unwrap();
-    assert!(matches!(guard.release().await, Err(Error::Lost(_))));
+    eventually("the lock is restored", async || {
+        server.keys().await == ["forgot"]
+    })
+    .await;
+    guard.release().await.unwrap();
     let guard = timeout(HANG, mutex.lock()).await.unwrap().unwrap();
     guard.release().await.unwrap();
 }
@@ -329,12 +330,12 @@ async fn a_waiter_recovers_after_a_server_pause() {
         .query("HSET beat 71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1 1")
         .await;
     let _: () = raw.query("PEXPIRE beat 600000").await;
-    let before = scripts_run(&mut raw).await;
+    let before = server.calls("evalsha").await;
     let waiting = waiter(&other, "beat");
     // The waiter makes one attempt before subscribing and one after. The server replies to the next
     // query after both.
     eventually("the waiter has made two attempts", async || {
-        scripts_run(&mut raw).await >= before + 2
+        server.calls("evalsha").await >= before + 2
     })
     .await;
     subscribed(&mut raw, "beat").await;
@@ -512,12 +513,21 @@ async fn a_lost_hold_is_not_renewed() {
     let guard = mutex.lock().await.unwrap();
     let renewal = || Trigger::script("renew");
     proxy.inject(renewal(), Point::AfterExecution, Action::Disconnect);
-    let handshake = Trigger::command("ROLE");
-    let handshake = proxy.inject(handshake, Point::BeforeExecution, Action::Stall);
-    handshake.fired().await;
+    // A holder starts another attempt to connect each second.
+    let stall = |_| {
+        proxy.inject(
+            Trigger::command("ROLE"),
+            Point::BeforeExecution,
+            Action::Stall,
+        )
+    };
+    let handshakes = Vec::from_iter((0..8).map(stall));
+    handshakes[0].fired().await;
     let renewed = proxy.inject(renewal(), Point::BeforeExecution, Action::Delay(MILLI));
     guard.lost().await;
-    handshake.resume();
+    for handshake in &handshakes {
+        handshake.resume();
+    }
     let other = Client::connect(&server.url()).await.unwrap();
     let next = timeout(HANG, other.mutex("x").lock()).await.unwrap();
     assert!(!renewed.has_fired());

@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `Ready` | `Queued`, `Sleeping`, `Yielding` or `Sending` |
 //! | `Yielding` | `Sending` if the lock looks free, or else as `Sending` is |
-//! | `Sending` | A guard, a permanent error, `Sleeping`, `BehindOwnRelease`, `BackingOff` or `Ready` |
+//! | `Sending` | A guard, a permanent error, `Sleeping`, `BehindOwnRelease`, `BackingOff`, `Vetting` or `Ready` |
+//! | `Vetting` | `Sending`, or `Ready` if the key is gone |
 //! | `Queued` | `Ready`, or `Sending` for a sibling or to recheck a stale outage |
 //! | `Sleeping`, `BehindOwnRelease`, `BackingOff` | `Ready` |
 //! | Any that would wait, once the [`Budget`] is spent | `Ending` |
@@ -107,6 +108,8 @@ pub(super) enum Phase {
     BehindOwnRelease(Timestamp),
     /// A request has failed with a transient error.
     BackingOff(BoxFuture<'static, ()>),
+    /// The store has granted the lock, but that counts only if the key lasts for a while.
+    Vetting,
     Ending,
 }
 
@@ -188,6 +191,7 @@ impl<'a> Acquisition<'a> {
                     sleep.await;
                     Phase::Ready
                 }
+                Phase::Vetting => Box::pin(self.vet_grant()).await,
                 Phase::Ending => match &self.seen {
                     Seen::Nothing => {
                         debug_assert!(!self.budget.may_wait(now), "the last request does not wait");
@@ -209,6 +213,7 @@ impl<'a> Acquisition<'a> {
     fn list_if_waiting(&mut self, next: &Phase) {
         let is_waiting = match next {
             Phase::Queued | Phase::Yielding | Phase::Sleeping(_) => true,
+            Phase::BackingOff(_) => self.budget.limit.may_wait() && self.budget.is_in_pause(),
             Phase::Ending => self.budget.limit.may_wait() && matches!(self.seen, Seen::Busy),
             _ => false,
         };

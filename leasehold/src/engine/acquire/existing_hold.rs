@@ -76,16 +76,23 @@ async fn verify_adopted(shared: &Shared, spec: &HoldSpec) -> Result<LeaseTerm> {
             held.await?.then_some(spec.term)
         }
         LeaseTerm::Fixed(requested) => {
-            let stored = shared.execute(|store, mut options| {
-                options.sets_deadline = true;
-                options.claim = Some(Claim::NewHold);
-                dispatch::inspect_hold(store, spec, options)
-            });
-            let stored = stored.await?;
+            let inspect = |announced| {
+                shared.execute(move |store, mut options| {
+                    options.sets_deadline = true;
+                    options.lease = spec.lease(announced, false);
+                    options.claim = Some(Claim::NewHold);
+                    dispatch::inspect_hold(store, spec, options)
+                })
+            };
+            let stored = inspect(requested).await?;
             // A lock without a TTL is relied on for as long as the caller requested.
             let ttl = stored.remaining.map_or(requested, Ttl::from_remaining);
             if stored.count > 0 {
                 shared.check_lease(ttl)?;
+                if ttl > requested && shared.store.grace().is_some() {
+                    // The roster must cover the whole lease.
+                    inspect(ttl).await?;
+                }
                 protect(shared, spec, ttl).await?;
             }
             (stored.count > 0).then_some(LeaseTerm::Fixed(ttl))

@@ -16,5 +16,6 @@ pub(super) mod related_names;
 mod request_phase;
 pub(super) mod trace;
 pub(super) mod upgrade;
+mod vetting;
 mod wait_phases;
 mod yielding;

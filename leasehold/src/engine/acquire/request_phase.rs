@@ -14,6 +14,7 @@ use crate::engine::context::shutdown::CloseWatch;
 use crate::engine::send::own_releases::OwnReleases;
 use crate::engine::stall::STALL_TIME;
 use crate::engine::wait::queue::Waiter;
+use crate::error::PauseKind;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::model::lease::LossReason;
@@ -179,6 +180,7 @@ impl Acquisition<'_> {
         self.seen = Seen::Busy;
         self.request.on_told_to_wait();
         self.budget.end_outage();
+        self.budget.end_pause();
         self.stall_threshold = STALL_TIME;
         let may_wait = self.budget.may_wait(self.now());
         if let Acquired::OtherBusy(index) = reply {
@@ -236,7 +238,14 @@ impl Acquisition<'_> {
         // the token of that grant, which an old master may have exceeded since.
         let may_have_early_token =
             self.request.settings.fenced && self.engine.shared.longest_lease.is_some();
-        if (is_in_grace || may_have_early_token) && self.id_source.give_up_if_unresolved() {
+        if is_in_grace || may_have_early_token {
+            self.give_up_grant();
+        }
+    }
+
+    /// Rolls back the call's ID if the store may have granted it.
+    pub(super) fn give_up_grant(&mut self) {
+        if self.id_source.give_up_if_unresolved() {
             self.own_releases = OwnReleases::new(self.budget.limit);
         }
     }
@@ -259,6 +268,19 @@ impl Acquisition<'_> {
     /// Handles the transient error of a request that had the time from `sent_at` until `deadline`, and
     /// shares an outage with the queued waiters.
     fn on_failure(&mut self, sent_at: Timestamp, deadline: Timestamp, error: Error) -> Phase {
+        if error
+            .pause_kind()
+            .is_some_and(|kind| kind != PauseKind::Grace)
+        {
+            self.budget.allow_pause(self.now());
+        }
+        if error.pause_kind() == Some(PauseKind::Tentative)
+            && self.budget.may_outlast_pause(self.now())
+        {
+            self.budget.end_outage();
+            self.position.on_reply(sent_at);
+            return Phase::Vetting;
+        }
         self.give_up_uncounted_grant(&error);
         if error.grace_remaining().is_some() {
             self.request.on_told_to_wait();

@@ -128,7 +128,7 @@ impl LiveCheck<'_> {
         let ttl = Ttl::fixed(BRIEF_TTL)?;
         let id = self.engine.new_request_id();
         let mut spec = HoldSpec::new(Kind::Mutex, name, id, LeaseTerm::Fixed(ttl));
-        spec.settings.is_scratch = true;
+        spec.settings.guards_no_work = true;
         let options = release_options(RequestOptions::new(shared.call_deadline()));
         let rejection = match dispatch::release(&shared.store, &spec, options)
             .await
@@ -157,7 +157,7 @@ impl LiveCheck<'_> {
             max_hold: None,
         };
         let mut request = AcquireRequest::new(Kind::Mutex, name.clone(), term);
-        request.settings.is_scratch = true;
+        request.settings.guards_no_work = true;
         let grant = acquire(self.engine, &request, WaitLimit::NO_WAIT).await?;
         Ok(grant.map(|grant| grant.hold))
     }

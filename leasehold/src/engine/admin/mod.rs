@@ -108,9 +108,41 @@ pub(crate) fn force_unlock<'a>(
     name: &'a Name,
 ) -> BoxFuture<'a, Result<bool>> {
     Box::pin(async move {
-        let submit = |store: &Store, options| dispatch::force_unlock(store, kind, name, options);
-        engine.shared.execute(submit).await
+        let shared = &engine.shared;
+        // The note needs the IDs. The force-unlock does not wait for them, or a later acquire would overtake it.
+        let submit = |store: &Store, options: RequestOptions| {
+            if store.grace().is_none() {
+                return dispatch::force_unlock(store, kind, name, options)
+                    .and_then(|it| Ok((None, it)));
+            }
+            let inspect =
+                dispatch::inspect(store, kind, name, RequestOptions::new(options.deadline));
+            dispatch::force_unlock(store, kind, name, options).after(inspect)
+        };
+        let (lock, was_held) = shared.execute(submit).await?;
+        if let Some(lock) = lock.filter(|_| was_held) {
+            note_force_unlock(engine, name, lock.holds.iter().map(|it| &it.id)).await?;
+        }
+        Ok(was_held)
     })
+}
+
+/// Keeps the clients of `holds` from taking their removal for a loss of data, and restoring them.
+async fn note_force_unlock(
+    engine: &Engine,
+    name: &Name,
+    holds: impl Iterator<Item = &HoldId>,
+) -> Result<()> {
+    let shared = &engine.shared;
+    // The IDs of other libraries' plain locks are arbitrary text.
+    let is_word = |id: &&HoldId| id.as_str().bytes().all(|byte| byte.is_ascii_graphic());
+    let holds = Vec::from_iter(holds.filter(is_word).cloned());
+    if let Some(grace) = shared.store.grace().filter(|_| !holds.is_empty()) {
+        grace
+            .note_force_unlock(name, engine.prefix()?, &holds, shared.call_deadline())
+            .await;
+    }
+    Ok(())
 }
 
 /// Detects the kind of a lock, and force-unlocks it.
@@ -167,10 +199,14 @@ pub(crate) fn force_unlock_hold<'a>(
             LockKind::Plain | LockKind::Number => &[Kind::Plain],
         };
         let shared = &engine.shared;
+        note_force_unlock(engine, name, std::iter::once(hold)).await?;
         let mut was_held = false;
         for &kind in kinds {
             let spec = HoldSpec::new(kind, name, hold.clone(), LeaseTerm::Fixed(Ttl::DEFAULT));
-            let options = RequestOptions::new(shared.call_deadline());
+            let options = RequestOptions {
+                is_recovery: true,
+                ..RequestOptions::new(shared.call_deadline())
+            };
             // A retry would report a hold that the first request has released as missing.
             let outcome = dispatch::release(&shared.store, &spec, options).await;
             was_held |= matches!(outcome.into_result()?, Released::Freed { .. });
@@ -192,6 +228,7 @@ async fn release_permits(engine: &Engine, name: &Name, semaphore: Inspected) -> 
                 foreign.id.as_str()
             )));
         }
+        note_force_unlock(engine, name, page.iter().map(|it| &it.id)).await?;
         for holder in page {
             let keys = permit::Keys::new(name.clone());
             let hold = holder.id;

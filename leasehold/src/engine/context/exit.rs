@@ -41,6 +41,8 @@ type Moved = (Awaited, Receiver<Result<()>>);
 #[derive(Debug)]
 pub(crate) enum Awaited {
     Release(Name),
+    /// The deletion of the client's entries in the rosters.
+    Departure,
     /// All releases of a client whose runtime has a thread of its own.
     #[cfg(feature = "blocking")]
     All {
@@ -137,6 +139,7 @@ impl Awaited {
     fn warn(&self, error: &Error) {
         match self {
             Self::Release(name) => warn_unreleased_lock(name, error),
+            Self::Departure => {}
             #[cfg(feature = "blocking")]
             Self::All { may_log: false } => {}
             #[cfg(feature = "blocking")]

@@ -2,6 +2,7 @@
 
 mod counters;
 pub(super) mod delayed;
+pub(super) mod departure;
 mod diagnosis;
 mod execute;
 pub(super) mod exit;

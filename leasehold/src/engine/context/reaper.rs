@@ -98,6 +98,11 @@ impl Reaper {
         }
     }
 
+    /// Returns `true` if a release is pending, or a request in flight could cause one.
+    pub(crate) fn has_work_in_flight(&self) -> bool {
+        self.in_flight.load(Ordering::Acquire) > 0
+    }
+
     /// Waits until no release is pending, and no request in flight could cause one.
     pub(crate) async fn drained(&self) {
         loop {

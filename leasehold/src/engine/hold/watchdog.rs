@@ -8,6 +8,7 @@
 //! a short delay if the request fails, and after a reconnect.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::repeat;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -28,6 +29,7 @@ use crate::engine::wait::invalidations::{CheckRounds, Invalidated};
 use crate::engine::wait::subscriptions::Subscriptions;
 use crate::error::Error;
 use crate::model::lease::LossReason;
+use crate::model::roster::Lease;
 use crate::model::{Name, Timestamp, Ttl};
 use crate::op::renew::Renewal;
 use crate::store::join::join_all;
@@ -127,6 +129,10 @@ impl Watchdog {
 
     pub(crate) fn holds(&self) -> Vec<Arc<Hold>> {
         self.schedule.lock().holds().cloned().collect()
+    }
+
+    pub(super) fn has_holds(&self) -> bool {
+        self.schedule.lock().activity.holds.is_some()
     }
 
     pub(crate) fn has_hold_of(&self, name: &Name) -> bool {
@@ -261,6 +267,7 @@ impl Watchdog {
         let checks = holds.iter().map(|hold| renewal(hold, None)).collect();
         let mut options = self.shared.renewal_options(self.shared.call_deadline());
         options.purpose = Purpose::Check(holds.len());
+        options.lease = longest_lease(holds.iter().zip(repeat(None)));
         // The next checks wait for this reply, so that they do not pile up on a slow connection.
         options.late_reply_until = Some(Timestamp::NEVER);
         let response = dispatch::renew_all(&self.shared.store, kind, checks, options);
@@ -278,7 +285,7 @@ impl Watchdog {
     }
 
     /// Groups the holds that can share a request, and drops those that need no renewal.
-    fn batches(&self, due: Vec<Arc<Hold>>) -> Vec<(Kind, Vec<Arc<Hold>>)> {
+    pub(super) fn batches(&self, due: Vec<Arc<Hold>>) -> Vec<(Kind, Vec<Arc<Hold>>)> {
         let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for hold in due {
             if hold.is_active() {
@@ -429,7 +436,7 @@ impl Watchdog {
         &self,
         kind: Kind,
         holds: &[Arc<Hold>],
-        options: RequestOptions,
+        mut options: RequestOptions,
         span: &RenewSpan,
     ) -> Result<(), Failure> {
         let shared = &self.shared;
@@ -445,6 +452,7 @@ impl Watchdog {
             .zip(&ttls)
             .map(|(hold, ttl)| renewal(hold, *ttl))
             .collect();
+        options.lease = longest_lease(holds.iter().zip(ttls.iter().copied()));
         let response = dispatch::renew_all(&shared.store, kind, renewals, options);
         let (error, rejected) = match response.await {
             Outcome::Done(held) if held.len() == holds.len() => {
@@ -494,10 +502,21 @@ impl Watchdog {
     }
 }
 
-fn renewal(hold: &Hold, ttl: Option<Ttl>) -> Renewal {
+pub(super) fn renewal(hold: &Hold, ttl: Option<Ttl>) -> Renewal {
     let name = hold.name().clone();
     let hold = hold.id().clone();
     Renewal { name, hold, ttl }
+}
+
+/// Returns what the master's roster must cover after a request that sets these TTLs.
+///
+/// A hold that is only checked counts too, because its key may have migrated from another master.
+fn longest_lease<'a>(holds: impl Iterator<Item = (&'a Arc<Hold>, Option<Ttl>)>) -> Option<Lease> {
+    let leases = holds.filter_map(|(hold, ttl)| {
+        hold.spec
+            .lease(ttl.unwrap_or_else(|| hold.remaining_ttl()), false)
+    });
+    leases.max_by_key(|lease| lease.length)
 }
 
 /// Returns the order of magnitude of the time that a renewal of `hold` can wait for its reply.

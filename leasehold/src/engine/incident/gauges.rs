@@ -32,7 +32,7 @@ pub(in crate::engine) fn sample_gauges(
         watchdog: Arc::clone(watchdog),
         waits: Arc::clone(waits),
         ages: AgeGauges::new(&shared.telemetry),
-        in_grace: shared.longest_lease.and(address).map(Presence::in_grace),
+        in_grace: address.map(Presence::in_grace),
         connected: address.map(Presence::connected),
     };
     sampler.sample();

@@ -309,7 +309,13 @@ impl Waits {
         let holder = holder.unwrap_or_default();
         // This streak, or that of another mode, may have just named the same holder.
         if shared.repeats.is_first(("long_wait", name, &holder.hold)) {
-            shared.telemetry.long_wait(name, waited, waiters, &holder);
+            let is_paused = shared
+                .store
+                .grace()
+                .is_some_and(|it| it.remaining_for(name).is_some());
+            shared
+                .telemetry
+                .long_wait(name, (waited, waiters), &holder, is_paused);
         }
     }
 

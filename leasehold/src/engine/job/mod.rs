@@ -278,7 +278,10 @@ impl<'a> Job<'a> {
 
     /// Stores the claim and the run that the store has lost, unless another replica is quicker.
     async fn restore_success(&self, job_loop: &JobLoop) -> Result<()> {
-        let Some((owned, planner)) = self.acquire_and_read(UNBOUNDED).await? else {
+        // After the pause that follows a restart, another caller could claim the period first.
+        let mut mutex = self.mutex.clone();
+        mutex.settings.guards_no_work = true;
+        let Some((owned, planner)) = self.acquire_and_read(&mutex, UNBOUNDED).await? else {
             return Ok(());
         };
         let hold = Arc::clone(owned.hold());
@@ -325,7 +328,9 @@ impl<'a> Job<'a> {
         let locked = match planner.plan() {
             _ if self.has_passed(wanted, planner) => None,
             Plan::StandBy if !limit.may_wait() => None,
-            Plan::Run | Plan::Repeat(_) | Plan::StandBy => self.acquire_and_read(limit).await?,
+            Plan::Run | Plan::Repeat(_) | Plan::StandBy => {
+                self.acquire_and_read(&self.mutex, limit).await?
+            }
             Plan::RetryIn(_) | Plan::Done | Plan::Overlapped | Plan::TooLate => None,
         };
         let waiting_since = planner.progress.now;
@@ -358,12 +363,16 @@ impl<'a> Job<'a> {
     }
 
     /// Acquires the mutex, and reads the store under it. Returns `None` if the mutex stays busy.
-    async fn acquire_and_read(&self, limit: WaitLimit) -> Result<Option<(OwnedHold, Planner<'_>)>> {
+    async fn acquire_and_read(
+        &self,
+        mutex: &AcquireRequest,
+        limit: WaitLimit,
+    ) -> Result<Option<(OwnedHold, Planner<'_>)>> {
         let clock = self.engine.shared.clock;
         let budget = Budget::new(limit, clock.now());
         loop {
             let remaining = budget.remaining_limit(clock.now());
-            let Some(grant) = acquire(self.engine, &self.mutex, remaining).await? else {
+            let Some(grant) = acquire(self.engine, mutex, remaining).await? else {
                 return Ok(None);
             };
             if let Some((hold, planner)) = self.keep_during(grant.hold, self.read(limit)).await {

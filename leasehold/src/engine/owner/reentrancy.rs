@@ -57,6 +57,9 @@ impl ReentrantHold {
     }
 
     fn replace_count(&self, count: Option<u64>) -> Option<u64> {
+        if let Some(count) = count {
+            self.hold.set_stored_count(count);
+        }
         let mut ids = self.state.ids.lock();
         std::mem::replace(&mut ids.state_of(&self.hold)?.stored_count, count)
     }
@@ -68,7 +71,16 @@ impl ReentrantHold {
             return Outcome::Done(count);
         }
         let spec = &self.hold.spec;
-        let stored = dispatch::inspect_hold(&shared.store, spec, options).await;
+        let read = || dispatch::inspect_hold(&shared.store, spec, options.clone());
+        let mut stored = read().await;
+        if matches!(&stored, Outcome::Done(it) if it.count == 0) {
+            // Unlike a read, a check that finds the hold missing waits for its restore.
+            match dispatch::renew(&shared.store, spec, None, options.clone()).await {
+                Outcome::Done(true) => stored = read().await,
+                Outcome::Done(false) => {}
+                failed => return failed.map(|_| 0),
+            }
+        }
         stored.map(|stored| {
             if stored.count == 0 {
                 self.hold.mark_lost(LossReason::NotInStore);

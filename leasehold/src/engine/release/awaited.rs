@@ -4,7 +4,7 @@ use std::pin::pin;
 
 use futures_util::FutureExt;
 
-use super::sequence::Release;
+use super::sequence::{Release, return_evicted_permits};
 use crate::engine::context::retry::retry;
 use crate::engine::context::shared::Shared;
 use crate::engine::context::shutdown::CloseWatch;
@@ -69,6 +69,10 @@ async fn send(
     };
     match retry(shared.clock, call_deadline, attempt).await {
         Err(error) if is_replaced(shared, spec, &error).await => Ok(Released::Gone),
-        reply => reply,
+        Ok(reply) => {
+            return_evicted_permits(shared, spec, Some(reply)).await;
+            Ok(reply)
+        }
+        Err(error) => Err(error),
     }
 }

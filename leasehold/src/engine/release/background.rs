@@ -10,7 +10,7 @@ use futures_util::future::FutureExt;
 use tracing::Instrument;
 
 use super::before_release::OutcomeWrite;
-use super::sequence::Release;
+use super::sequence::{Release, return_evicted_permits};
 use crate::engine::context::exit::warn_unreleased_lock;
 use crate::engine::context::reaper::{Cleanup, Work};
 use crate::engine::context::retry::{retry, retry_write};
@@ -182,6 +182,8 @@ impl BackgroundRelease {
             Outcome::Done(reply) => Ok(Some(reply)),
             failed => Box::pin(self.retry(release, failed, started_at)).await,
         };
+        let stored = reply.as_ref().ok().copied().flatten();
+        return_evicted_permits(&self.shared, &self.spec, stored).await;
         self.set_delayed(false);
         let is_replaced = matches!(reply, Ok(None));
         let reply = reply.map(|reply| reply.unwrap_or(Released::Gone));

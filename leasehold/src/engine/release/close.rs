@@ -3,11 +3,13 @@
 use futures_util::future::BoxFuture;
 
 use super::background::release_in_background;
+use crate::engine::context::departure::depart;
 use crate::engine::context::reaper::ReleaseStats;
 use crate::engine::context::shutdown::ShutdownReason;
 use crate::engine::hold::disconnect::disconnect_after_close;
 use crate::engine::state::Engine;
 use crate::model::lease::LossReason;
+use futures_util::future::join;
 
 /// What closing does with the holds that still have a guard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -54,7 +56,7 @@ pub(crate) fn close(engine: &Engine, live: LiveHolds) -> BoxFuture<'_, (ReleaseS
             .timeout_at(deadline, engine.shared.reaper.drained())
             .await;
         shared.reaper.exit.on_flushed(shared.clock.now());
-        engine.record.withdraw(deadline).await;
+        join(depart(shared, deadline), engine.record.withdraw(deadline)).await;
         (engine.shared.reaper.stats(), outstanding)
     })
 }

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::future::{BoxFuture, FutureExt, OptionFuture};
 use tracing::Span;
 
 use super::hand_off::HandOff;
@@ -21,6 +22,7 @@ use crate::engine::state::Engine;
 use crate::engine::wait::turns::Turns;
 use crate::model::Timestamp;
 use crate::model::lease::LossReason;
+use crate::model::roster::Restore;
 use crate::op::reply::Released;
 use crate::store::{Outcome, Purpose, RequestOptions, Response};
 use crate::telemetry::{ReleaseOutcome, ReleasedBy, log};
@@ -67,6 +69,7 @@ impl Release {
         if let Some(loss) = stop_renewal(engine, hold) {
             return Err(loss);
         }
+        hold.spec.in_flight.reset_stayed_exclusive();
         Ok(Self {
             hand_off: HandOff::begin(engine, hold, now),
             quorum: hold.quorum(),
@@ -135,6 +138,7 @@ impl Release {
         let hand_off = self.hand_off.as_ref().filter(|_| is_held && hands_off);
         options.purpose = Purpose::Release;
         options.optimistic |= is_held;
+        options.is_recovery = !is_held;
         options.is_hand_off = hand_off.is_some_and(HandOff::may_be_silent);
         let response = dispatch::release(&shared.store, spec, options);
         if hand_off.is_some() {
@@ -177,6 +181,7 @@ impl Release {
             Released::Gone | Released::StillHeld => {
                 self.target == Target::Request
                     || self.may_have_freed.load(Ordering::Relaxed)
+                    || spec.in_flight.has_stayed_exclusive(&spec.id)
                     || releasing.is_some_and(|id| id.was_found.load(Ordering::SeqCst))
             }
         };
@@ -221,6 +226,27 @@ impl Release {
         }
         is_complete
     }
+}
+
+/// Adds the permits of `spec` to the count if `reply` shows that the store may have evicted their set.
+pub(super) fn return_evicted_permits<'a>(
+    shared: &'a Shared,
+    spec: &'a HoldSpec,
+    reply: Option<Released>,
+) -> OptionFuture<BoxFuture<'a, ()>> {
+    let is_needed = reply == Some(Released::Gone)
+        && spec.settings.size.is_some()
+        && spec.in_flight.has_stayed_exclusive(&spec.id);
+    let requests = || async move {
+        let options = || RequestOptions {
+            is_recovery: true,
+            ..spec.options(shared.call_deadline())
+        };
+        let lease = (1, spec.initial_ttl());
+        dispatch::restore(&shared.store, spec, lease, None, Restore::Once, options()).await;
+        dispatch::release(&shared.store, spec, options()).await;
+    };
+    is_needed.then(|| requests().boxed()).into()
 }
 
 fn warn_of_denied_publish(shared: &Shared, spec: &HoldSpec) {

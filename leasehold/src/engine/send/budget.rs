@@ -6,6 +6,7 @@
 //! - An outage counts from its first request, but not from before the call, until a reply ends it.
 //! - The time in which the [process was stopped](StoppedTime) does not count toward its limit.
 //! - A failover grace is no outage. A call waits for its end as it would for a busy lock.
+//! - Nor is the pause of a roster. Any call waits for that for at least [`USUAL_PAUSE`].
 //! - Outside an outage, a request gets time for its reply even if the wait is over.
 //! - An outage is *stale* if the caller has stalled since its latest failure. The next request then gets
 //!   that time too, because the store may have recovered.
@@ -31,6 +32,7 @@ use crate::engine::context::suspension::StoppedTime;
 use crate::engine::spec::request::{MIN_REQUEST_TIME, WaitLimit};
 use crate::engine::stall::STALL_TIME;
 use crate::error::{Error, Result};
+use crate::model::roster::USUAL_PAUSE;
 use crate::model::{Backoff, Timestamp};
 
 /// How long a call whose wait is over still waits for the store to undo its requests.
@@ -41,6 +43,8 @@ pub(crate) struct Budget {
     pub(crate) limit: WaitLimit,
     pub(crate) started: Timestamp,
     outage: Option<Outage>,
+    /// Until when the call waits for the current pause of a roster, even after `wait_end`.
+    pause_end: Option<Timestamp>,
 }
 
 /// A series of requests without a reply.
@@ -58,6 +62,7 @@ impl Budget {
             limit,
             started,
             outage: None,
+            pause_end: None,
         }
     }
 
@@ -94,6 +99,24 @@ impl Budget {
     /// Returns until when a failed round waits for its releases.
     pub(crate) fn rollback_deadline(&self, now: Timestamp) -> Timestamp {
         now.after(MIN_ROLLBACK_TIME).max(self.wait_end())
+    }
+
+    /// Lets the call outlast the usual pause of a roster, which it has met `now`.
+    pub(crate) fn allow_pause(&mut self, now: Timestamp) {
+        self.pause_end.get_or_insert_with(|| now.after(USUAL_PAUSE));
+    }
+
+    pub(crate) fn end_pause(&mut self) {
+        self.pause_end = None;
+    }
+
+    pub(crate) fn is_in_pause(&self) -> bool {
+        self.pause_end.is_some() && self.outage.is_none()
+    }
+
+    /// Returns `false` if a pause ends the call.
+    pub(crate) fn may_outlast_pause(&self, now: Timestamp) -> bool {
+        self.may_wait(now) || self.pause_end.is_some_and(|end| now < end)
     }
 
     pub(crate) fn failing_since(&self) -> Option<Timestamp> {
@@ -188,10 +211,13 @@ impl Budget {
         if let Some(remaining) = error.grace_remaining() {
             self.end_outage();
             let now = shared.clock.now();
-            if !self.may_wait(now) {
+            if !self.may_outlast_pause(now) {
                 return Err(error);
             }
-            let end = self.within_wait(now, remaining);
+            let wait_end = self.limit.may_wait().then(|| self.wait_end());
+            let end = now
+                .after(remaining)
+                .min(wait_end.max(self.pause_end).unwrap_or(now));
             let sleep = shared.clock.timeout_at(end, error.grace_ends_early());
             return Ok(Box::pin(sleep.map(drop)));
         }

@@ -3,6 +3,7 @@
 //! Each function submits one request. Retries are up to the caller.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::engine::spec::hold::HoldSpec;
@@ -10,6 +11,7 @@ use crate::engine::spec::kind::Kind;
 use crate::engine::spec::request::AcquireRequest;
 use crate::engine::spec::value::Ending;
 use crate::model::grace::Claim;
+use crate::model::roster::Restore;
 use crate::model::{HoldId, Name, Ttl, WaiterTtl};
 use crate::op::count::{self, RequestKeys};
 use crate::op::fence::TokenKey;
@@ -56,13 +58,15 @@ pub(crate) fn acquire(
     mut options: RequestOptions,
 ) -> Response<Acquired> {
     if spec.kind.has_lease() {
-        let is_new = args.count == 1 && !spec.settings.is_scratch;
+        let is_new = args.count == 1 && !spec.settings.guards_no_work;
         let claim = if is_new {
             Claim::NewHold
         } else {
             Claim::Renewal
         };
         options.claim.get_or_insert(claim);
+        // A read under the caller's write hold also succeeds if the store has lost that, but an upgrade does not.
+        options.lease = spec.lease(args.ttl, args.count == 1 && args.upgrades.is_none());
     }
     let name = spec.name.clone();
     let hold = spec.id.clone();
@@ -133,6 +137,9 @@ fn acquire_mutex(
         options,
     );
     response.and_then(move |(acquired, found)| {
+        state
+            .has_value
+            .store(found.stored.value.is_some(), Ordering::Relaxed);
         *state.found.lock() = found;
         Ok(acquired)
     })
@@ -159,12 +166,58 @@ pub(crate) fn acquire_all<'a>(
     mut options: RequestOptions,
 ) -> Response<Acquired> {
     options.claim = Some(Claim::NewHold);
+    let mut specs = specs.peekable();
+    options.lease = specs.peek().and_then(|first| first.lease(ttl, true));
     let lock = |spec: &HoldSpec| {
         debug_assert_eq!(spec.kind, Kind::Mutex);
         (spec.name.clone(), spec.id.clone())
     };
     let locks = specs.map(lock).collect();
     store.submit(multi::Acquire { locks, ttl }, options)
+}
+
+/// Writes a hold again that the store has lost, and raises its count to `count`. It passes every waiter,
+/// and issues no token. `partner` is the client's hold of the other side of a read-write lock.
+pub(crate) fn restore(
+    store: &Store,
+    spec: &HoldSpec,
+    (count, ttl): (u64, Ttl),
+    partner: Option<&HoldId>,
+    mode: Restore,
+    options: RequestOptions,
+) -> Response<Acquired> {
+    let (name, hold) = (spec.name.clone(), spec.id.clone());
+    let exclusive = |name, hold| mutex::Acquire {
+        name,
+        hold,
+        count,
+        ttl,
+        token_key: None,
+    };
+    match spec.kind {
+        Kind::Mutex | Kind::Fair => store.submit(exclusive(name, hold), options),
+        Kind::Plain => store.submit(plain::Acquire(exclusive(name, hold)), options),
+        Kind::Read => {
+            let op = rw::Read::new(name, hold, (count, ttl), partner);
+            store.submit(op.passing_writers(), options)
+        }
+        Kind::Write => {
+            let args = AcquireArgs {
+                upgrades: partner,
+                ..AcquireArgs::new(count, ttl)
+            };
+            acquire_write(store, exclusive(name, hold), &args, options)
+        }
+        Kind::Permits(_) => {
+            let keys = permit::Keys::sized(name, spec.settings.size);
+            let op = permit::Restore {
+                acquire: permit::Acquire { keys, hold, ttl },
+                may_overdraw: mode == Restore::Displacing,
+            };
+            store.submit(op, options)
+        }
+        Kind::Semaphore(_) | Kind::Latch => Response::ready(Acquired::Gone),
+    }
 }
 
 /// Releases the hold, whatever its count, or else removes its fair queue entry or writer's intent.
@@ -247,7 +300,7 @@ pub(crate) fn renew_all(
     renewals: Vec<Renewal>,
     mut options: RequestOptions,
 ) -> Response<Vec<bool>> {
-    if renewals.iter().any(|renewal| renewal.ttl.is_some()) {
+    if !options.is_recovery && renewals.iter().any(|renewal| renewal.ttl.is_some()) {
         options.claim.get_or_insert(Claim::Renewal);
     }
     match kind {
@@ -265,8 +318,11 @@ pub(crate) fn renew(
     store: &Store,
     spec: &HoldSpec,
     ttl: Option<Ttl>,
-    options: RequestOptions,
+    mut options: RequestOptions,
 ) -> Response<bool> {
+    options.lease = ttl
+        .filter(|_| !options.is_recovery)
+        .and_then(|ttl| spec.lease(ttl, false));
     let name = spec.name.clone();
     let hold = spec.id.clone();
     let renewals = vec![Renewal { name, hold, ttl }];

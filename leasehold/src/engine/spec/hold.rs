@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use super::kind::Kind;
 use super::value::ValueState;
+use crate::model::roster::Lease;
 use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Ttl};
 use crate::store::recovery::Entry;
 use crate::store::{HoldFile, InFlight, RequestOptions};
@@ -21,8 +22,8 @@ pub(crate) struct HoldSettings {
     pub(crate) token_ttl: Option<Ttl>,
     /// For a permit semaphore, the total with which to create it if it is missing.
     pub(crate) size: Option<NonZeroU64>,
-    /// No other client has ever held the name, so the hold need not wait for a failover grace.
-    pub(crate) is_scratch: bool,
+    /// No work of a caller depends on the hold, so it need not wait for the end of a pause.
+    pub(crate) guards_no_work: bool,
     /// The lock belongs to an election or a job, for which long waits and holds are normal.
     pub(crate) is_long_lived: bool,
     /// The hold is one server's part of a RedLock, which outlasts the loss of a minority.
@@ -84,6 +85,15 @@ impl HoldSpec {
         if let Some(min_hold) = self.settings.min_hold {
             let _ = self.min_hold_end.set(now.after(min_hold.as_duration()));
         }
+    }
+
+    /// Returns what the master's roster must cover if a request sets `ttl`. A RedLock has its own rules.
+    pub(crate) fn lease(&self, ttl: Ttl, is_new: bool) -> Option<Lease> {
+        let settings = &self.settings;
+        (self.kind.has_lease() && !settings.is_vote && !settings.guards_no_work).then_some(Lease {
+            length: ttl.as_duration(),
+            is_new,
+        })
     }
 
     /// Returns the options for a request that belongs to this hold.

@@ -1,5 +1,7 @@
 //! What the requests of a mutex with a value share with its guard.
 
+use std::sync::atomic::AtomicBool;
+
 use crate::model::Ttl;
 use crate::op::value::Found;
 use crate::sync::Mutex;
@@ -26,6 +28,8 @@ pub(crate) struct ValueState {
     /// The reply to the last acquire request.
     pub(in crate::engine) found: Mutex<Found>,
     pub(in crate::engine) ending: Mutex<Ending>,
+    /// The holder has read or written a value, and has not removed it.
+    pub(in crate::engine) has_value: AtomicBool,
 }
 
 impl ValueState {
@@ -34,6 +38,7 @@ impl ValueState {
             value_ttl: settings.ttl,
             found: Mutex::default(),
             ending: Mutex::default(),
+            has_value: AtomicBool::new(false),
         }
     }
 }

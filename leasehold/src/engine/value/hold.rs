@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -87,7 +88,14 @@ impl ValueHold {
             let op = write::new(engine, hold.name(), hold.id(), update, Origin::Manual);
             let options = hold.spec.options(engine.shared.call_deadline());
             let on_lost = || hold.mark_lost(LossReason::NotInStore);
-            write::store(engine, &op, Some(&hold.spec), options, on_lost).await
+            write::store(engine, &op, Some(&hold.spec), options, on_lost).await?;
+            if let Some(state) = &hold.spec.value {
+                state
+                    .has_value
+                    .store(op.update.value.is_some(), Ordering::Relaxed);
+            }
+            // The write may have been repeated after a restore that has found the old value gone.
+            hold.check_not_lost()
         })
     }
 

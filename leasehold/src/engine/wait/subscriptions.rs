@@ -12,7 +12,7 @@
 //! | Another waiter's poll or a heartbeat has found a change | `Poll` |
 //! | The waiter's own [`Alarm`], such as the holder's TTL or a deadline | the alarm's |
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -23,6 +23,7 @@ use super::sparse::SparseMap;
 use super::turns::MAX_SILENCE;
 use crate::engine::context::shared::Shared;
 use crate::model::{Name, Timestamp};
+use crate::store::Holder;
 use crate::store::{Event, EventHandler};
 use crate::sync::Mutex;
 use crate::telemetry::WakeCause;
@@ -69,6 +70,7 @@ pub(crate) struct Subscriptions {
     /// the lock on `channels`, because the store may report an event during the call.
     subscribe_lock: Mutex<()>,
     reconnects: watch::Sender<()>,
+    holder: OnceLock<Weak<dyn Holder>>,
     pub(in crate::engine) invalidations: Invalidations,
 }
 
@@ -163,6 +165,10 @@ impl Drop for OwnRelease {
 }
 
 impl Subscriptions {
+    pub(in crate::engine) fn set_holder(&self, holder: Weak<dyn Holder>) {
+        let _ = self.holder.set(holder);
+    }
+
     /// Returns a receiver that is notified when the store reconnects.
     pub(in crate::engine) fn reconnects(&self) -> watch::Receiver<()> {
         self.reconnects.subscribe()
@@ -253,6 +259,10 @@ impl EventHandler for Subscriptions {
             }
             Event::InvalidatedAll => self.invalidations.add_all(),
         }
+    }
+
+    fn holder(&self) -> Option<Arc<dyn Holder>> {
+        self.holder.get()?.upgrade()
     }
 }
 

@@ -10,6 +10,8 @@ use crate::sync::Mutex;
 pub(in crate::store) struct Failures {
     pub(super) is_down: AtomicBool,
     pub(super) replies_to_lose: AtomicUsize,
+    /// The calls of `lose_data` that are restoring locks.
+    pub(super) restarts: AtomicUsize,
     pub(super) data_lost_at: Mutex<Option<Timestamp>>,
 }
 

@@ -12,11 +12,16 @@ use futures_util::future::BoxFuture;
 use super::clock::unix_time;
 use super::{Clock, Event, EventHandler, Outcome, RequestOptions, SharedClientInfo, glob};
 use crate::error::Result;
+use crate::error::{Error, PauseKind};
 use crate::model::Now;
+use crate::model::roster::FLOOR;
+use crate::model::roster::Restore;
 use crate::op::keyspace::Notification;
 use crate::op::{Keyspace, Operation};
 use crate::sync::{self, Mutex, MutexGuard};
 use failures::Failures;
+use futures_util::FutureExt;
+use tokio::task::unconstrained;
 
 /// The connection ID of every request: the keyspace's mutex orders them all.
 const CONNECTION: u64 = 1;
@@ -111,18 +116,27 @@ impl Memory {
 
     /// Deletes everything, as the restart of a server without persistence does.
     ///
-    /// Holders detect their loss, and waiters retry. The store's date advances by a second, so that
-    /// fencing tokens keep rising on a paused clock.
+    /// Holders [restore](crate::manual::data_loss) their locks, and new locks pause for two seconds. To test
+    /// the loss of a lock, use [`force_unlock`](crate::Client::force_unlock) instead. The store's date
+    /// advances by a second, so that fencing tokens keep rising on a paused clock.
     #[doc(alias = "clear", alias = "flush", alias = "restart")]
     pub fn lose_data(&self) {
         self.inner.origin.fetch_add(1_000_000, Ordering::Relaxed);
-        *self.inner.failures.data_lost_at.lock() = Some(self.inner.clock.now());
+        let failures = &self.inner.failures;
+        failures.restarts.fetch_add(1, Ordering::SeqCst);
+        *failures.data_lost_at.lock() = Some(self.inner.clock.now());
         self.with(|keyspace, _| {
             let keys: Vec<_> = keyspace.names().map(str::to_owned).collect();
             for key in keys {
                 keyspace.remove(&key);
             }
         });
+        let clients = self.inner.clients.lock().clone();
+        for holder in clients.iter().filter_map(|it| it.upgrade()?.holder()) {
+            // This store replies at once, and the budget of the caller's task must not interrupt that.
+            unconstrained(holder.check(Restore::Once, true)).now_or_never();
+        }
+        failures.restarts.fetch_sub(1, Ordering::SeqCst);
         self.notify_clients();
     }
 
@@ -273,10 +287,10 @@ impl MemoryStore {
         op: O,
         options: RequestOptions,
     ) -> BoxFuture<'static, Outcome<O::Reply>> {
-        if let Err(error) = self.failures().check_available() {
-            return Box::pin(std::future::ready(Outcome::NotExecuted(error)));
-        }
-        let delivery = self.failures().deliver_reply();
+        let delivery = match self.admit(&options) {
+            Ok(delivery) => delivery,
+            Err(error) => return Box::pin(std::future::ready(Outcome::NotExecuted(error))),
+        };
         options.in_flight.sent(CONNECTION);
         let result = self.memory.with(|keyspace, now| {
             if options.track {
@@ -289,6 +303,34 @@ impl MemoryStore {
             callback();
         }
         Box::pin(reply(result, delivery, options))
+    }
+
+    /// Fails if the store does not execute a request now. Otherwise returns whether its reply arrives.
+    fn admit(&self, options: &RequestOptions) -> Result<Result<()>> {
+        let failures = self.failures();
+        if failures.restarts.load(Ordering::SeqCst) > 0 {
+            let restarting = || Error::unavailable("the in-memory store simulates a restart");
+            return options.is_recovery.then_some(Ok(())).ok_or_else(restarting);
+        }
+        failures.check_available()?;
+        if options.lease.is_some_and(|lease| lease.is_new)
+            && let Some(end) = failures.data_lost_at().map(|at| at.after(FLOOR))
+            && self.clock().is_before(end)
+            && self.events.holder().is_some()
+        {
+            let remaining = end.since(self.clock().now());
+            let message = format!(
+                "the in-memory store has lost its data, and grants no lock for another {remaining:.1?}"
+            );
+            let never = || Box::pin(std::future::pending()) as _;
+            return Err(Error::paused(
+                message,
+                PauseKind::Restoring,
+                remaining,
+                never,
+            ));
+        }
+        Ok(failures.deliver_reply())
     }
 
     fn track(&self, keyspace: &mut Keyspace, keys: &[&str]) {

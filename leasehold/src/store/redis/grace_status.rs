@@ -4,14 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::grace::FailoverGrace;
+use super::roster::{self, Roster};
 use super::session::state::Session;
+use super::topology::node::Node;
 use super::topology::router::Topology;
 use super::{GraceSettings, RedisStore, slots};
 use crate::error::Result;
 use crate::model::grace::{PauseReading, marker_key};
+use crate::model::{ClientId, HoldId};
 use crate::model::{Finding, Name, Timestamp};
 use crate::store::RequestOptions;
 use crate::store::closable::Closable;
+use crate::store::join::join_all;
 use crate::store::join::try_join_all;
 
 /// The grace of all masters. A client without the setting knows of none, but can read the markers.
@@ -28,9 +32,74 @@ impl GraceStatus<'_> {
     /// Returns how long the longest known grace of a connected master lasts.
     pub(crate) fn remaining(self) -> Option<Duration> {
         let sessions = self.0.get().ok()?.discovery.get()?.open_sessions();
-        let remaining =
-            |session: &Arc<Session>| session.check_not_in_grace().err()?.grace_remaining();
-        sessions.iter().filter_map(remaining).max()
+        sessions.iter().filter_map(|it| remaining_pause(it)).max()
+    }
+
+    /// Returns for how long the master of `name` is known to grant no lock.
+    pub(crate) fn remaining_for(self, name: &Name) -> Option<Duration> {
+        remaining_pause(&*self.0.get().ok()?.open_session(name)?)
+    }
+
+    pub(in crate::store) fn is_checking(self, name: &Name) -> bool {
+        let store = self.0.get().ok();
+        let topology = store.as_ref().and_then(|store| store.discovery.get());
+        topology.is_some_and(|it| {
+            it.with_node(it.route(|| Some(name.as_str())), Node::is_checking) == Some(true)
+        })
+    }
+
+    fn rosters(self) -> Vec<Arc<Roster>> {
+        let store = self.0.get().ok();
+        let sessions = store.and_then(|store| Some(store.discovery.get()?.open_sessions()));
+        sessions
+            .into_iter()
+            .flatten()
+            .filter_map(|it| it.roster.clone())
+            .collect()
+    }
+
+    /// Returns `true` if the client may have an entry in the roster of a connected master.
+    pub(crate) fn is_active(self) -> bool {
+        self.rosters().iter().any(|roster| roster.is_active())
+    }
+
+    /// Deletes those entries.
+    pub(crate) async fn depart(self, deadline: Timestamp) {
+        let rosters = self.rosters();
+        join_all(rosters.iter().map(|it| it.depart(deadline)).collect()).await;
+    }
+
+    /// Returns `true` if `client` has an entry in the roster of the master of `name`.
+    pub(crate) async fn has_entry(
+        self,
+        name: &Name,
+        client: ClientId,
+        deadline: Timestamp,
+    ) -> Result<bool> {
+        let store = self.0.get()?;
+        let (Some(prefix), Some(session)) = (&store.roster_prefix, store.open_session(name)) else {
+            return Ok(false);
+        };
+        roster::has_entry(&session.connection, prefix, client, deadline).await
+    }
+
+    /// Tells the clients of these `holds` of the lock `name` not to restore them. This is best effort.
+    pub(crate) async fn note_force_unlock(
+        self,
+        name: &Name,
+        prefix: &str,
+        holds: &[HoldId],
+        deadline: Timestamp,
+    ) {
+        if let Some(session) = self.0.get().ok().and_then(|store| store.open_session(name)) {
+            roster::note_force_unlock(
+                &session.connection,
+                (name.as_str(), prefix),
+                holds,
+                deadline,
+            )
+            .await;
+        }
     }
 
     /// Describes what the client's grace covers, and how long the current one lasts.
@@ -52,7 +121,7 @@ impl GraceStatus<'_> {
         self,
         name: Option<&Name>,
         prefix: &str,
-        longest_lease: Duration,
+        longest_lease: Option<Duration>,
         deadline: Timestamp,
     ) -> Result<PauseReading> {
         let store = self.0.get()?;
@@ -68,6 +137,21 @@ impl GraceStatus<'_> {
                     .await?,
             ],
             None => topology.sessions(&options).await?,
+        };
+        let reads = sessions
+            .iter()
+            .map(|it| roster::read_pause(&it.connection, prefix, deadline));
+        let of_rosters = PauseReading {
+            remaining: try_join_all(reads.collect())
+                .await?
+                .into_iter()
+                .max()
+                .unwrap_or_default(),
+            has_started: true,
+            is_restore: true,
+        };
+        let Some(longest_lease) = longest_lease else {
+            return Ok(of_rosters);
         };
         let sentinels = match &*topology {
             Topology::Single { sentinels, .. } => sentinels.as_ref().map(|it| it.epoch()),
@@ -85,7 +169,16 @@ impl GraceStatus<'_> {
             .map(|it| grace.read_pause(it, sentinels, deadline));
         let pauses = try_join_all(reads.collect()).await?.into_iter();
         Ok(pauses
+            .chain([of_rosters])
             .max_by_key(|it| it.remaining)
             .unwrap_or(PauseReading::NONE))
     }
+}
+
+fn remaining_pause(session: &Session) -> Option<Duration> {
+    let grace = session.check_not_in_grace().err();
+    let of_roster = session.roster.as_ref().and_then(|it| it.remaining_pause());
+    grace
+        .and_then(|error| error.grace_remaining())
+        .max(of_roster)
 }

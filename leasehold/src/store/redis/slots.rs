@@ -148,6 +148,12 @@ pub(crate) fn stable_slots(text: &str) -> BTreeSet<u16> {
     owned.filter(|slot| !migrating.contains(slot)).collect()
 }
 
+/// Returns the ID of the sender of a reply to `CLUSTER NODES`.
+pub(crate) fn own_id(text: &str) -> Option<&str> {
+    let mut nodes = text.lines().filter_map(NodeLine::parse);
+    Some(nodes.find(|node| node.has_flag("myself"))?.id)
+}
+
 /// What a node does in its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Role {

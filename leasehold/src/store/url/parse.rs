@@ -4,6 +4,8 @@ use std::ffi::OsString;
 use std::str::FromStr;
 
 use super::component::{absolute, invalid};
+use super::query;
+use super::types::Protection;
 use super::types::{Options, StoreUrl, Target};
 use super::{foreign, syntax};
 use crate::error::{Error, Result};
@@ -92,17 +94,24 @@ fn local(rest: &str) -> Result<StoreUrl> {
 
 /// Parses the text after `memory:`, which is the name of the store.
 fn memory(rest: &str) -> Result<StoreUrl> {
-    let name = rest.strip_prefix("//").unwrap_or(rest);
+    let (path, parameters) = match rest.split_once('?') {
+        Some((path, query)) => (path, query::protection(query)),
+        None => (rest, Ok(Some(Protection::default()))),
+    };
+    let name = path.strip_prefix("//").unwrap_or(path);
     let is_name_char = |c: char| c.is_ascii_alphanumeric() || "-_.:/".contains(c);
-    if !name.chars().all(is_name_char) {
+    let Some(protection) = parameters?.filter(|_| name.chars().all(is_name_char)) else {
         return Err(invalid(
-            "a memory: URL has no credentials or parameters, and its name may contain only ASCII \
-             letters, digits and - _ . : /",
+            "a memory: URL has no credentials, and only the parameters failover_grace, lock_ttl and \
+             replicas; its name may contain only ASCII letters, digits and - _ . : /",
         ));
-    }
+    };
     Ok(StoreUrl {
         target: Target::Memory(name.to_owned()),
-        options: Options::default(),
+        options: Options {
+            protection,
+            ..Options::default()
+        },
         redacted: format!("memory:{rest}").into(),
         warnings: Vec::new(),
     })

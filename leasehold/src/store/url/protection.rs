@@ -5,12 +5,13 @@ use std::time::Duration;
 use super::render;
 use super::types::{Protection, StoreUrl};
 use crate::model::Ttl;
+use crate::model::grace::GraceSetting;
 
 impl StoreUrl {
-    /// Returns the parameter `failover_grace`.
+    /// Returns the parameter `failover_grace`, unless it is `off`.
     #[must_use]
     pub fn failover_grace(&self) -> Option<Duration> {
-        self.options.protection.failover_grace
+        self.options.protection.failover_grace?.longest_lease()
     }
 
     /// Returns the parameter `lock_ttl`, which is the default TTL.
@@ -25,7 +26,8 @@ impl StoreUrl {
         self.options.protection.replicas
     }
 
-    /// Returns the URL without the parameters `failover_grace`, `lock_ttl` and `replicas`.
+    /// Returns the URL without the parameters `failover_grace`, `lock_ttl` and `replicas`. It keeps
+    /// `failover_grace=off`.
     ///
     /// Use it for a client that must work during a grace, such as one that adopts a hold to release it.
     ///
@@ -39,7 +41,11 @@ impl StoreUrl {
     /// ```
     #[must_use]
     pub fn without_protection(&self) -> Self {
-        self.with_protection(Protection::default())
+        let failover_grace = self.options.protection.failover_grace;
+        self.with_protection(Protection {
+            failover_grace: failover_grace.filter(|it| *it == GraceSetting::Off),
+            ..Protection::default()
+        })
     }
 
     pub(crate) fn with_protection(&self, protection: Protection) -> Self {

@@ -10,6 +10,7 @@ use super::host::{SERVER_PORT, host, hosts};
 use super::protection;
 use super::types::{Options, Protection, StoreUrl, Target};
 use crate::error::Result;
+use crate::model::grace::GraceSetting;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Key {
@@ -196,6 +197,24 @@ pub(super) fn split(query: &str, is_socket: bool) -> Result<Vec<Parameter>> {
     Ok(parameters)
 }
 
+/// Parses a query that has only the settings against failovers. Returns `None` for any other.
+pub(super) fn protection(query: &str) -> Result<Option<Protection>> {
+    let Ok(parameters) = split(query, false) else {
+        return Ok(None);
+    };
+    let mut protection = Protection::default();
+    for parameter in parameters {
+        if !matches!(
+            parameter.key,
+            Key::FailoverGrace | Key::LockTtl | Key::Replicas
+        ) {
+            return Ok(None);
+        }
+        parameter.set_protection(&mut protection)?;
+    }
+    Ok(Some(protection))
+}
+
 /// Returns `true` if a parameter contains any password.
 pub(super) fn has_secret(parameters: &[Parameter]) -> bool {
     parameters.iter().any(|parameter| parameter.key.is_secret())
@@ -308,7 +327,13 @@ impl Parameter {
                 .ok_or_else(|| expected("a duration with a unit, such as 64s, and at least 150ms"))
         };
         match self.key {
-            Key::FailoverGrace => self.set(&mut protection.failover_grace, duration()?),
+            Key::FailoverGrace if self.value.eq_ignore_ascii_case("off") => {
+                self.set(&mut protection.failover_grace, GraceSetting::Off)
+            }
+            Key::FailoverGrace => self.set(
+                &mut protection.failover_grace,
+                GraceSetting::Explicit(duration()?),
+            ),
             Key::LockTtl => self.set(&mut protection.lock_ttl, duration()?),
             Key::Replicas => {
                 let count = self

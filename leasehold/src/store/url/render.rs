@@ -110,7 +110,10 @@ fn parameters(options: &Options, with_placeholders: bool) -> Vec<String> {
         ("sentinel_password", password),
         (
             "failover_grace",
-            protection.failover_grace.map(format_duration),
+            protection.failover_grace.map(|it| {
+                it.longest_lease()
+                    .map_or_else(|| "off".to_owned(), format_duration)
+            }),
         ),
         ("lock_ttl", protection.lock_ttl.map(format_duration)),
         (

@@ -1,5 +1,6 @@
 //! The parsed form of a store URL.
 
+use crate::model::grace::GraceSetting;
 use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::path::PathBuf;
@@ -49,7 +50,7 @@ use std::time::Duration;
 /// | `ssl_ca_certs` | A PEM file of trusted CAs, like `ca_certificate` |
 /// | `ssl_certfile`, `ssl_keyfile` | PEM files with the client certificate and its key. The key may be in the certificate's file |
 /// | `tls_server_name`, `servername`, `sslHost`, `sni` | The name that server certificates must be valid for, instead of the host |
-/// | `failover_grace` | The [failover grace](crate::ClientBuilder::failover_grace), with a unit, as in `64s` |
+/// | `failover_grace` | The [failover grace](crate::ClientBuilder::failover_grace), with a unit, as in `64s`. The value `off` also turns the [default protection](crate::ClientBuilder::failover_grace_off) off |
 /// | `lock_ttl` | The [default TTL](crate::ClientBuilder::ttl), with a unit. A `RedLock` lowers it to its `longest_lease` |
 /// | `replicas` | The [number of replicas](crate::ClientBuilder::replicas) that must acknowledge a lock |
 ///
@@ -147,7 +148,7 @@ pub(crate) struct Options {
 /// The settings against failovers. `None` leaves a setting to the builder.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Protection {
-    pub(crate) failover_grace: Option<Duration>,
+    pub(crate) failover_grace: Option<GraceSetting>,
     pub(crate) lock_ttl: Option<Duration>,
     pub(crate) replicas: Option<u32>,
 }

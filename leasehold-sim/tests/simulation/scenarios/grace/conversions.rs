@@ -59,7 +59,9 @@ fn a_downgrade_fails_if_its_write_hold_was_lost_with_the_data() {
         let writer = rw_lock(&app, "lock:x").write().await.unwrap();
         let () = server.query(&["FLUSHALL"]).await;
         app.client.mutex("lock:y").try_lock().await.unwrap_err();
-        sleep(GRACE_SLACK).await;
+        sleep(GRACE_SLACK + secs(1)).await;
+        // The holder has restored the key once, and does not know of this loss yet.
+        assert_eq!(server.query::<u8>(&["DEL", "lock:x"]).await, 1);
         assert!(writer.lease().is_held());
         let error = writer.downgrade().await.unwrap_err();
         assert!(matches!(error, Error::Lost(_)), "{error}");

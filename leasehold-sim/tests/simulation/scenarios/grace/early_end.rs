@@ -124,7 +124,8 @@ fn callers_send_no_request_while_a_grace_runs_its_course() {
         };
         let kinds = all_kinds();
         let ((), count) = tokio::join!(fixture.assert_served_after_the_grace(&kinds), count);
-        assert_eq!(count, 7, "the supervisor reads the era once per second");
+        // The supervisor reads the era once per second, and the roster until the client is idle.
+        assert!((7..=7 + 4).contains(&count), "{count}");
     });
 }
 
@@ -150,7 +151,11 @@ async fn assert_follows_the_successor(topology: Topology) {
         now()
     };
     let (at, end) = tokio::join!(caller, operator);
-    assert!((end..end + NOTICE).contains(&at), "{at:?}, {end:?}");
+    // No client has been active on the successor, so the first request starts an era of its roster.
+    assert!(
+        (end..end + NOTICE + secs(2)).contains(&at),
+        "{at:?}, {end:?}"
+    );
 }
 
 #[test]

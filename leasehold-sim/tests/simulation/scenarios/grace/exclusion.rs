@@ -40,7 +40,12 @@ struct Outcome {
 
 fn assert_grace_prevents_two_holders(topology: Topology, fault: Fault) {
     simulate(async move {
-        let without = lose_lock(Client::builder().ttl(TTL), topology, fault).await;
+        let without = lose_lock(
+            Client::builder().ttl(TTL).failover_grace_off(),
+            topology,
+            fault,
+        )
+        .await;
         assert!(without.overlap > secs(1), "{:?}", without.overlap);
         let with = lose_lock(builder(TTL), topology, fault).await;
         assert_eq!(with.overlap, Duration::ZERO);

@@ -32,6 +32,8 @@ fn a_grant_that_did_not_count_leaves_no_old_token_to_a_long_min_hold() {
             sleep(secs(1)).await;
             let last = mutex(&stale).lock().await.unwrap();
             assert!(old.has_key("lock:fenced").await);
+            // The holder would otherwise restore its lock on the new master.
+            wire::kill(stale.host);
             old.kill();
             let guard = call.await.unwrap();
             assert!(guard.token().unwrap() > last.token().unwrap());

@@ -155,8 +155,9 @@ async fn turn_off_pings(server: Server) {
 /// Checks that locks take only as long as the replicas lag.
 async fn assert_locks_take_only_the_lag(app: &App, lag: Duration) {
     let _lag = wire::impair(Scope::BetweenServers, Effect::Delay(lag));
-    // On Redis 7.0, a third `WAIT` needs a later offset even without a search.
-    let slack = if lag > secs(3) { secs(1) } else { millis(250) };
+    // On Redis 7.0, a third `WAIT` needs a later offset even without a search. So does the second,
+    // if a reading of the roster has followed the early one.
+    let slack = if lag > secs(3) { secs(1) } else { millis(500) };
     for pause in [0, 0, 1000, 2000, 2500] {
         sleep(millis(pause)).await;
         let started = now();

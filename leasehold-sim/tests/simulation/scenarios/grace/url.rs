@@ -41,6 +41,8 @@ async fn has_two_holders(topology: Topology, is_protected: bool) -> bool {
     let mut url = servers.urls().remove(0);
     if is_protected {
         url = follow_the_steps(&servers).await;
+    } else {
+        url += "?failover_grace=off";
     }
     let holder = App::connect(Client::builder(), &url).await;
     let rival = App::connect(Client::builder(), &url).await;

@@ -60,11 +60,12 @@ fn the_last_address_is_used_only_with_evidence_of_the_same_store() {
         let () = server.query(&["FLUSHALL"]).await;
         wire::cut(Scope::Host(app.host));
         assert_uses(&app, server).await;
+        let () = foreign.query(&["FLUSHALL"]).await;
         reuse_address(server, foreign);
         sleep(secs(1)).await;
         let error = app.client.mutex("x").lock().await.unwrap_err();
         assert!(error.to_string().contains("DNS"), "{error}");
-        assert!(!foreign.has_key("*").await);
+        assert_eq!(foreign.query::<Vec<String>>(&["KEYS", "*"]).await, [""; 0]);
     });
 }
 

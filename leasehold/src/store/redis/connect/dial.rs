@@ -411,6 +411,7 @@ mod tests {
             response_timeout: Duration::from_secs(1),
             replicas: 0,
             failover_grace: None,
+            roster: None,
             prefix: String::new(),
             default_ttl: Ttl::DEFAULT.as_duration(),
             login: Login::default().with_url(&url.options.credentials)?,

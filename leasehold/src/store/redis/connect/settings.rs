@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 use super::size_warnings::SizeWarnings;
+use crate::model::ClientId;
 use crate::model::grace::marker_key;
 use crate::store::SharedClientInfo;
 use crate::store::credentials::Login;
@@ -21,6 +22,8 @@ pub(crate) struct Settings {
     /// How many replicas must acknowledge a grant.
     pub(crate) replicas: u32,
     pub(crate) failover_grace: Option<GraceSettings>,
+    /// `None` if the user has turned the default protection off.
+    pub(crate) roster: Option<RosterSettings>,
     /// The prefix of the client's lock names.
     pub(crate) prefix: String,
     pub(crate) default_ttl: Duration,
@@ -104,4 +107,14 @@ impl Runtimes {
     pub(crate) fn has_renewal_thread(&self) -> bool {
         self.client.id() != self.supervisor.id()
     }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct RosterSettings {
+    pub(crate) client: ClientId,
+    /// The prefix of the client's lock names.
+    pub(crate) prefix: String,
+    /// The name of the client's connections while it is idle.
+    pub(crate) connection_name: String,
+    pub(crate) key_tracking: bool,
 }

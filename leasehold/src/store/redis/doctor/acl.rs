@@ -379,7 +379,7 @@ const SCRIPT_CACHE: Requirement = Requirement {
     ..SCRIPTING
 };
 
-const REQUIREMENTS: [Requirement; 17] = [
+const REQUIREMENTS: [Requirement; 19] = [
     Requirement {
         severity: Severity::Error,
         feature: "acquiring, renewing and releasing most kinds of lock",
@@ -493,14 +493,26 @@ const REQUIREMENTS: [Requirement; 17] = [
     },
     Requirement {
         severity: Severity::Note,
+        feature: "detecting evictions and restarts from a snapshot",
+        commands: "info",
+        patterns: |_| vec![],
+    },
+    Requirement {
+        severity: Severity::Note,
+        feature: "ending the pause after a flush early",
+        commands: "client|list",
+        patterns: |_| vec![],
+    },
+    Requirement {
+        severity: Severity::Note,
         feature: "the number of waiting clients",
         commands: "pubsub|numsub",
         patterns: |_| vec![],
     },
     Requirement {
         severity: Severity::Note,
-        feature: "holder details, early detection of a demoted or unresponsive server, and closing \
-               stale connections",
+        feature: "holder details, early detection of a demoted or unresponsive server, closing \
+               stale connections, and making other clients wait for this one after a flush",
         commands: "role, ping, time, client|info, client|setname, client|kill",
         patterns: |_| vec![format!("~{RECORD_PREFIX}*")],
     },
@@ -508,7 +520,7 @@ const REQUIREMENTS: [Requirement; 17] = [
 
 /// The probe for each command. The first one stores a number at the key, so the others either fail
 /// with `WRONGTYPE` or succeed and leave no other data behind.
-const PROBE_COMMANDS: [(&str, &str); 40] = [
+const PROBE_COMMANDS: [(&str, &str); 42] = [
     ("set", "SET KEY 1 PX 5000"),
     ("hset", "HSET KEY x x"),
     ("pexpire", "PEXPIRE KEY 5000"),
@@ -549,6 +561,8 @@ const PROBE_COMMANDS: [(&str, &str); 40] = [
     ("role", "ROLE"),
     ("client|info", "CLIENT INFO"),
     ("client|setname", "CLIENT SETNAME leasehold"),
+    ("info", "INFO cluster"),
+    ("client|list", "CLIENT LIST TYPE master"),
     // No client has this ID.
     ("client|kill", "CLIENT KILL ID 9223372036854775807"),
 ];

@@ -12,6 +12,7 @@ mod nodes;
 mod probe;
 mod protection;
 mod replication;
+mod roster;
 mod scripts;
 mod sentinel;
 mod shard;
@@ -42,6 +43,7 @@ use grace::Protection;
 use probe::{Role, ServerInfo, most_relevant_error};
 use protection::{Deployment, GraceSupport};
 use replication::Discovery;
+use roster::Detection;
 use scripts::Race;
 use ttl::FailureTimeout;
 
@@ -72,6 +74,7 @@ pub(super) struct Doctor {
     url: StoreUrl,
     servers: Arc<Servers>,
     skips_tls_verification: bool,
+    restores_locks: bool,
     protection: Protection,
 }
 
@@ -88,6 +91,7 @@ impl Doctor {
             url: url.clone(),
             servers: Arc::new(servers),
             skips_tls_verification: settings.tls.is_insecure(),
+            restores_locks: settings.roster.is_some(),
         })
     }
 
@@ -103,6 +107,7 @@ impl Doctor {
     pub(super) async fn examine(&self, prefix: &str) -> Result<Vec<Examined>> {
         let mut diagnosis = Diagnosis {
             prefix,
+            restores_locks: self.restores_locks,
             replicas_per_era: self.protection.replicas_per_era() as usize,
             slots: None,
             probed: vec![],
@@ -137,6 +142,10 @@ impl Doctor {
         diagnosis.probe_replicas(discovery).await?;
         let reports = summary.into_iter().chain(diagnosis.reports(discovery));
         let mut reports: Vec<_> = reports.collect();
+        let mut detections = diagnosis.probed.iter().filter_map(|it| it.detection);
+        if self.restores_locks && detections.all(|it| it == Detection::Everything) {
+            roster::adapt_findings(&mut reports);
+        }
         grace::adapt_findings(&mut reports, self.protection);
         let nodes = Vec::from_iter(diagnosis.infos());
         let timeout = sentinel_timeout.or_else(|| FailureTimeout::of_cluster(&nodes));
@@ -168,11 +177,18 @@ struct ProbedServer {
     race: Option<Race>,
     /// `None` unless the server stores locks.
     grace: Option<GraceSupport>,
+    /// `None` unless the server stores locks, and the client restores them.
+    detection: Option<Detection>,
 }
 
 impl ProbedServer {
     /// Runs all probes. Writes only one temporary key, and deletes it again.
-    async fn collect(server: &Endpoint, probe: AclProbe, prefix: &str) -> Result<Self> {
+    async fn collect(
+        server: &Endpoint,
+        probe: AclProbe,
+        prefix: &str,
+        restores_locks: bool,
+    ) -> Result<Self> {
         let query = |connection| async move {
             let info = ServerInfo::collect(&connection, server.clone()).await?;
             Ok((connection, info))
@@ -181,7 +197,10 @@ impl ProbedServer {
         let (connection, info) = query_any(server, Pushes::Ignored, query, is_usable).await?;
         let server = &connection.pin(server);
         let stores_locks = !matches!(info.role, Role::Replica(_)) && !probe.has_no_slots;
-        let mut grace = None;
+        let (mut grace, mut detection) = (None, None);
+        if stores_locks && restores_locks {
+            detection = Detection::probe(&connection, &info, prefix).await?;
+        }
         if stores_locks {
             grace = GraceSupport::probe(&connection, &info, prefix).await?;
         }
@@ -201,17 +220,19 @@ impl ProbedServer {
             access,
             race,
             grace,
+            detection,
         })
     }
 
     /// Returns the findings for this server, which is one of `all`.
-    fn findings(&self, all: &[&ServerInfo], discovery: Discovery) -> Vec<Finding> {
+    fn findings(&self, all: &[&ServerInfo], discovery: Discovery, prefix: &str) -> Vec<Finding> {
         let (info, has_no_slots) = (&self.info, self.probe.has_no_slots);
         if info.is_sentinel() {
             return vec![sentinel_as_server()];
         }
         let mut findings = exclusion::findings(info, self.race.as_ref());
         findings.extend(storage::findings(info, self.access.write_error.as_deref()));
+        findings.extend(self.detection.and_then(|it| it.finding(prefix)));
         findings.extend(replication::findings(info, all, discovery, has_no_slots));
         findings.extend(self.access.findings(&self.probe));
         findings.extend(skipped_checks(info, &self.access, discovery));
@@ -222,6 +243,7 @@ impl ProbedServer {
 /// The results of one run so far.
 struct Diagnosis<'a> {
     prefix: &'a str,
+    restores_locks: bool,
     replicas_per_era: usize,
     /// The slot map and pub/sub mode, if the servers form a cluster.
     slots: Option<(Slots, PubSubMode)>,
@@ -238,6 +260,7 @@ impl Diagnosis<'_> {
                 server,
                 self.acl_probe(server)?,
                 self.prefix,
+                self.restores_locks,
             ));
         }
         let results = join_all(probes).await;
@@ -361,7 +384,8 @@ impl Diagnosis<'_> {
     fn reports(&self, discovery: Discovery) -> impl Iterator<Item = Examined> {
         let all: Vec<_> = self.infos().collect();
         let probed = self.probed.iter().map(move |probed| {
-            let (info, mut findings) = (&probed.info, probed.findings(&all, discovery));
+            let (info, mut findings) =
+                (&probed.info, probed.findings(&all, discovery, self.prefix));
             if self.replicas_per_era > 0 && !(info.is_master() && probed.probe.has_no_slots) {
                 shard::adapt_findings(&mut findings, info, &all, self.replicas_per_era);
             }

@@ -10,6 +10,7 @@ use super::storage;
 use super::ttl::{self, FailureTimeout};
 use crate::error::Result;
 use crate::model::finding::priced;
+use crate::model::grace::GraceSetting;
 use crate::model::grace::{SLACK, marker_key};
 use crate::model::{Examined, Finding, Severity, Topic, Ttl};
 use crate::store::redis::connect::identity::{Identity, Introduction};
@@ -48,7 +49,7 @@ impl GraceSupport {
         }
         let key = if server.is_cluster_node() {
             let nodes = connection.send(&cmd(&["CLUSTER", "NODES"])).await?;
-            marker::key_in_cluster(prefix, &string(&nodes))
+            marker::key_in_cluster(marker_key(prefix), &string(&nodes))
         } else {
             Some(marker_key(prefix))
         };
@@ -122,7 +123,7 @@ impl Deployment<'_> {
         let lock_ttl = least.max(client.ttl).max(Ttl::DEFAULT.as_duration());
         let grace = lock_ttl.max(client.longest_lease.unwrap_or_default());
         let url = self.url.with_protection(url::Protection {
-            failover_grace: Some(grace),
+            failover_grace: Some(GraceSetting::Explicit(grace)),
             lock_ttl: Some(lock_ttl),
             replicas: Some(client.replicas.max(is_three_nodes.into())).filter(|&count| count > 0),
         });

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use crate::error::{Error, Refusal};
-use crate::model::grace::{direct_scope, marker_key};
+use crate::model::grace::direct_scope;
 use crate::store::redis::error::{self, ErrorClass};
 use crate::store::redis::reply::string;
 use crate::store::redis::resp::{Commands, ServerError, Value};
@@ -21,11 +21,10 @@ pub(super) fn source() -> Source<'static> {
     }
 }
 
-/// Returns a marker that the node with this reply to `CLUSTER NODES` serves, in a slot that is not migrating.
+/// Returns the form of the key `untagged` that the node with this reply to `CLUSTER NODES` serves, in a slot that is not migrating.
 ///
 /// The tags have a fixed order, so that all clients choose the same one.
-pub(crate) fn key_in_cluster(prefix: &str, nodes: &str) -> Option<String> {
-    let untagged = marker_key(prefix);
+pub(crate) fn key_in_cluster(untagged: String, nodes: &str) -> Option<String> {
     let slots = stable_slots(nodes);
     if hash_tag(&untagged) != untagged {
         // All of the client's locks are in the slot of its prefix.
@@ -186,7 +185,7 @@ mod tests {
 
     #[test]
     fn the_marker_of_a_node_has_the_first_tag_whose_slot_it_keeps() {
-        let key = |claims: &str| key_in_cluster("app:", &nodes(claims));
+        let key = |claims: &str| key_in_cluster("app:leasehold:era".to_owned(), &nodes(claims));
         assert_eq!(key("0-16383").unwrap(), "app:leasehold:era{0}");
         let migrating = format!("0-16383 [{}->-1]", slot_of("0"));
         assert_eq!(key(&migrating).unwrap(), "app:leasehold:era{1}");
@@ -202,7 +201,7 @@ mod tests {
 
     #[test]
     fn the_tag_of_a_prefix_applies_to_its_marker() {
-        let key = |claims: &str| key_in_cluster("{app}:", &nodes(claims));
+        let key = |claims: &str| key_in_cluster("{app}:leasehold:era".to_owned(), &nodes(claims));
         assert_eq!(key("0-16383").unwrap(), "{app}:leasehold:era");
         assert_eq!(key(&format!("0-16383 [{}->-1]", slot_of("app"))), None);
     }

@@ -323,7 +323,7 @@ impl FailoverGrace {
         }
         let request = cmd(&["CLUSTER", "NODES"]);
         let nodes = send(session, &request, &untagged, priority, deadline).await?;
-        let key = marker::key_in_cluster(prefix, &string(&nodes));
+        let key = marker::key_in_cluster(untagged, &string(&nodes));
         let mut state = self.state.lock();
         state.cluster_key.clone_from(&key);
         state.query = None;

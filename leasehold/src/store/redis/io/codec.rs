@@ -22,18 +22,28 @@ pub(super) type Queue = queue::Queue<Request, Reply>;
 pub(crate) struct Request {
     pub(crate) commands: Commands,
     pub(crate) merge: Option<Mergeable>,
-    /// One command that must follow the request. A batch ends with only the last of its trailers,
-    /// so they must be interchangeable.
-    pub(crate) trailer: Option<Arc<Commands>>,
+    pub(crate) trailer: Trailer,
     pub(crate) wait: Wait,
 }
+
+/// The commands that must follow a request. A batch ends with only the last one of each kind, so those
+/// must be interchangeable.
+#[derive(Default)]
+pub(crate) struct Trailer {
+    /// Its reply is the first.
+    pub(crate) roster: Option<Arc<Commands>>,
+    /// Its reply is the last.
+    pub(crate) grace: Option<Arc<Commands>>,
+}
+
+pub(crate) type TrailerReply = Arc<SmallVec<[Value; 2]>>;
 
 impl Request {
     pub(crate) fn new(commands: Commands) -> Self {
         Self {
             commands,
             merge: None,
-            trailer: None,
+            trailer: Trailer::default(),
             wait: Wait::None,
         }
     }
@@ -63,7 +73,7 @@ pub(crate) struct Reply {
     /// The value comes from a merged script.
     pub(crate) is_merged: bool,
     /// The reply to the batch's trailer, if the request has one.
-    pub(crate) trailer: Option<Arc<Value>>,
+    pub(crate) trailer: Option<TrailerReply>,
     pub(crate) acknowledgment: Option<Acknowledgment>,
 }
 
@@ -181,10 +191,15 @@ impl Codec {
         if may_merge {
             pair_hand_offs(batch);
         }
-        let mut trailer = None;
+        let (mut roster, mut grace) = (None, None);
         self.tickets.extend(batch.iter().map(|queued| {
-            trailer = queued.request.trailer.as_deref().or(trailer);
-            (queued.ticket, queued.request.trailer.is_some())
+            let trailer = &queued.request.trailer;
+            roster = trailer.roster.as_deref().or(roster);
+            grace = trailer.grace.as_deref().or(grace);
+            (
+                queued.ticket,
+                trailer.roster.is_some() || trailer.grace.is_some(),
+            )
         }));
         for run in batch.chunk_by(|one, next| may_merge && one.request.merges_with(&next.request)) {
             let last = &run[run.len() - 1].request;
@@ -204,9 +219,14 @@ impl Codec {
             };
             self.runs.push_back(Run::write(content, commands, output));
         }
-        if let Some(trailer) = trailer {
-            self.runs
-                .push_back(Run::write(Content::Trailer, trailer, output));
+        if let Some(first) = roster.or(grace) {
+            let mut run = Run::write(Content::Trailer, first, output);
+            if let Some(last) = roster.and(grace) {
+                let last = Run::write(Content::Trailer, last, output);
+                run.commands += last.commands;
+                run.bytes += last.bytes;
+            }
+            self.runs.push_back(run);
         }
     }
 
@@ -261,7 +281,7 @@ impl Codec {
                 self.answer(reply);
             }
             Content::Trailer => {
-                let trailer = Arc::new(reply.into_last());
+                let trailer = Arc::new(reply.values);
                 for (_, reply) in &mut self.awaiting_trailer {
                     reply.trailer = Some(Arc::clone(&trailer));
                 }
@@ -285,8 +305,11 @@ impl Codec {
     fn answer(&mut self, mut reply: Reply) {
         reply.acknowledgment = self.early_wait.on_other_reply();
         match self.tickets.pop_front() {
-            Some((ticket, false)) => self.complete.push((ticket, reply)),
-            Some((ticket, true)) => self.awaiting_trailer.push((ticket, reply)),
+            // A server closes the connection after some errors, and then answers no trailer.
+            Some((ticket, true)) if !matches!(reply.values.last(), Some(Value::ServerError(_))) => {
+                self.awaiting_trailer.push((ticket, reply));
+            }
+            Some((ticket, _)) => self.complete.push((ticket, reply)),
             None => {}
         }
     }

@@ -90,6 +90,7 @@ fn submit_to<O: Operation>(
         sent: None,
         redirects: 0,
         admission: None,
+        waiting_since: None,
     };
     let mut first = Box::new(FirstRequest(Some((request, TypedCall { op, reply: None }))));
     if let Some((request, call)) = &mut first.0 {
@@ -202,6 +203,8 @@ struct Request {
     redirects: u32,
     /// Lets a check be in flight.
     admission: Option<OwnedSemaphorePermit>,
+    /// When it has first had to wait for a connection or a further command.
+    waiting_since: Option<Timestamp>,
 }
 
 /// How the operation is encoded. If the server does not execute one form, it gets the next.
@@ -227,8 +230,8 @@ struct Target {
     /// An earlier request of the same hold was pending when this call was sent.
     follows_pending: bool,
     queued_at: Timestamp,
-    /// The reply to the query of the master's era that has followed the call.
-    era: Option<Arc<Value>>,
+    /// The replies to the commands that have followed the call, and read the master's eras.
+    trailer: Option<codec::TrailerReply>,
     /// The client waits for replicas, and a grant of this call would be a write for `WAIT` to cover.
     grant_is_write: bool,
     /// A `WAIT` that was written after the call.
@@ -382,6 +385,7 @@ impl Request {
     }
 
     async fn send_when_connected(&mut self, call: &dyn Call, route: Route) -> Result<()> {
+        self.waiting_since.get_or_insert_with(|| Clock::Boot.now());
         let (session, is_asking) = match (route, &*self.topology) {
             (Route::Same(target), _) => (target.session, target.is_asking),
             (Route::Redirect(source, redirect), Topology::Cluster(cluster)) => {
@@ -447,12 +451,10 @@ impl Request {
         if capabilities.lacks_getex {
             script::check_runs_before_6_2(call.script())?;
         }
-        let trailer = match (&session.grace, self.options.claim) {
-            (Some(grace), Some(claim)) => grace.prepare(&session, claim)?,
-            _ => None,
-        };
+        let now = Clock::Boot.now();
+        let trailer = self.trailer(&session, now)?;
         let merge = self.merge(call, capabilities);
-        let mut target = self.mark_in_flight(session, is_asking, Clock::Boot.now())?;
+        let mut target = self.mark_in_flight(session, is_asking, now)?;
         let priority = self.priority(&target);
         let mut commands = Commands::in_spare_buffer();
         let is_native = self.encode_native(call, merge, &target, &mut commands);
@@ -614,7 +616,7 @@ impl Request {
             is_asking,
             follows_pending,
             queued_at: now,
-            era: None,
+            trailer: None,
             grant_is_write: false,
             acknowledgment: None,
         })
@@ -632,7 +634,7 @@ impl Request {
             unreachable!("only a request that was sent has a reply");
         };
         if let Ok(reply) = &mut reply {
-            target.era = reply.trailer.take();
+            target.trailer = reply.trailer.take();
             target.acknowledgment = reply.acknowledgment.take();
         }
         let queued_at = target.queued_at;
@@ -815,6 +817,9 @@ impl Request {
             || self.replicas > 0
             || !connection.is_open()
             || self.claim(&target, checks).is_some()
+            || self
+                .new_hold(&target, checks)
+                .is_some_and(|(roster, reply)| !roster.counts_at_once(reply))
         {
             return Step::Verify(target, checks);
         }

@@ -1,16 +1,82 @@
 //! Decides whether a caller may rely on a reply: checks the master's era and role, ends stale
 //! connections, and waits for the replicas.
 
+use std::sync::Arc;
+
 use super::{Call, ReplyChecks, Request, Target};
 use crate::error::{Error, Result, UnavailableKind};
+use crate::model::Timestamp;
 use crate::model::grace::Claim;
+use crate::model::roster::LossVerdict;
 use crate::store::redis::grace::FailoverGrace;
+use crate::store::redis::io::codec::Trailer;
 use crate::store::redis::io::early_wait::Acknowledgment;
+use crate::store::redis::roster::{GrantReply, Roster};
 use crate::store::redis::session::demotion;
 use crate::store::redis::session::replicas::NoOp;
+use crate::store::redis::session::state::Session;
 use crate::store::{Clock, Outcome};
 
 impl Request {
+    /// Returns the commands that must follow the request on `session`. Fails if its reply could not count.
+    #[inline(always)]
+    pub(super) fn trailer(&self, session: &Arc<Session>, now: Timestamp) -> Result<Trailer> {
+        // Both pauses must start with the same request. The error is that of the longer one.
+        let roster = match (&session.roster, self.options.lease) {
+            (Some(roster), Some(lease)) => roster.prepare(session, lease, now),
+            _ => Ok(None),
+        };
+        let mut trailer = Trailer::default();
+        if let (Some(grace), Some(claim)) = (&session.grace, self.options.claim) {
+            trailer.grace = grace.prepare(session, claim)?;
+        }
+        trailer.roster = roster?;
+        Ok(trailer)
+    }
+
+    /// Returns the reply if it grants a new hold, which the master's roster must admit.
+    #[inline(always)]
+    pub(super) fn new_hold<'t>(
+        &self,
+        target: &'t Target,
+        checks: ReplyChecks,
+    ) -> Option<(&'t Arc<Roster>, GrantReply<'t>)> {
+        let (roster, lease) = (target.session.roster.as_ref()?, self.options.lease?);
+        let reply = GrantReply {
+            lease,
+            queued_at: target.queued_at,
+            trailer: target.trailer.as_ref().and_then(|replies| replies.first()),
+        };
+        (lease.is_new && checks.needs_replication).then_some((roster, reply))
+    }
+
+    /// Checks that a reply which reports a loss is from a master, and that no restore has followed it.
+    async fn verify_loss(&self, target: &Target) -> Result<()> {
+        let (session, options, read_at) = (&target.session, &self.options, Clock::Boot.now());
+        let roster = session.roster.as_ref().filter(|_| !options.is_recovery);
+        let roster = roster.filter(|it| it.on_missing_hold(session, read_at));
+        let deadline = options.reply_deadline();
+        demotion::verify(&session.connection, self.follow_up_priority(), deadline).await?;
+        let Some(roster) = roster else {
+            return Ok(());
+        };
+        let times = (self.waiting_since.unwrap_or(target.queued_at), read_at);
+        match roster.explain_loss(session, times, deadline).await? {
+            LossVerdict::Lost => Ok(()),
+            LossVerdict::StayedExclusive => {
+                options.in_flight.mark_stayed_exclusive(roster.unlocked());
+                Ok(())
+            }
+            LossVerdict::Outdated => {
+                options.in_flight.mark_stayed_exclusive(roster.unlocked());
+                let server = &session.connection.server;
+                Err(Error::unavailable(format!(
+                    "{server} had lost locks of this client, which has restored them since"
+                )))
+            }
+        }
+    }
+
     /// Returns what the master's era must confirm before the caller may see the reply.
     ///
     /// That includes a busy lock, since an old master's is out of date. It excludes a mere loss.
@@ -39,7 +105,8 @@ impl Request {
             self.options.reply_deadline()
         };
         in_flight.sent(session.connection.id);
-        let trailer = (target.era.as_deref(), target.queued_at);
+        let reply = target.trailer.as_ref().and_then(|replies| replies.last());
+        let trailer = (reply, target.queued_at);
         let priority = self.follow_up_priority();
         match grace
             .confirm(session, claim, trailer, priority, deadline)
@@ -74,7 +141,7 @@ impl Request {
         if checks.reports_loss {
             // The other holds of a batch wait for this reply too, so it can become overdue.
             in_flight.sent(connection.id);
-            let verified = demotion::verify(connection, priority, deadline).await;
+            let verified = Box::pin(self.verify_loss(&target)).await;
             in_flight.completed(connection.id);
             match verified {
                 Ok(()) => {}
@@ -104,6 +171,12 @@ impl Request {
             } else {
                 error.with_unknown_outcome()
             });
+        }
+        // This comes last, so that the watchdog gets a new hold right after it.
+        if let Some((roster, reply)) = self.new_hold(&target, checks)
+            && let Err(error) = Box::pin(roster.confirm(session, reply, in_flight, deadline)).await
+        {
+            return Outcome::Unknown(error.with_unknown_outcome());
         }
         in_flight.completed(connection.id);
         Outcome::Done(())

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Once, OnceLock};
 
+use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 
@@ -23,10 +24,11 @@ use crate::store::redis::connect::capabilities::ScriptSupport;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::identity::Identity;
 use crate::store::redis::connect::master::Dialled;
-use crate::store::redis::connect::settings::Runtimes;
+use crate::store::redis::connect::settings::{RosterSettings, Runtimes};
 use crate::store::redis::grace::FailoverGrace;
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::resp::Commands;
+use crate::store::redis::roster::{Link, Roster};
 use crate::store::redis::script;
 use crate::store::redis::script::ScriptMode;
 use crate::store::{Clock, EventHandler};
@@ -60,6 +62,7 @@ pub(crate) struct Session {
     reloaded_at: Mutex<[Option<Timestamp>; SCRIPTS.len()]>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) grace: Option<Arc<FailoverGrace>>,
+    pub(crate) roster: Option<Arc<Roster>>,
     /// `None` unless the grace has witnesses.
     run_id: Option<String>,
     /// Set if only a new connection can have another epoch.
@@ -78,6 +81,7 @@ pub(crate) struct SessionContext {
     shortfalls: Doubts,
     /// Set if the client has a failover grace.
     pub(crate) grace: Option<Arc<FailoverGrace>>,
+    pub(crate) roster: Option<Arc<Roster>>,
     peers: Arc<Peers>,
     is_for_renewals: bool,
 }
@@ -88,6 +92,7 @@ impl SessionContext {
         events: &Arc<dyn EventHandler>,
         on_trouble: Arc<Notify>,
         grace: Option<Arc<FailoverGrace>>,
+        roster: Option<&RosterSettings>,
     ) -> Self {
         Self {
             runtimes: runtimes.clone(),
@@ -96,6 +101,7 @@ impl SessionContext {
             role_doubted: Doubts::default(),
             shortfalls: Doubts::default(),
             grace,
+            roster: roster.map(|settings| Roster::new(settings.clone(), events)),
             peers: Arc::default(),
             is_for_renewals: false,
         }
@@ -115,6 +121,24 @@ impl SessionContext {
 pub(crate) struct ActiveSession {
     pub(crate) session: Arc<Session>,
     _tasks: JoinSet<()>,
+}
+
+impl Link for Session {
+    fn connection(&self) -> &Connection {
+        &self.connection
+    }
+
+    fn waits_settled(&self) -> BoxFuture<'_, ()> {
+        Box::pin(Self::waits_settled(self))
+    }
+
+    fn doubt_role(&self) {
+        Self::doubt_role(self);
+    }
+
+    fn track_flushes(&self) {
+        self.tracking.enable(&self.connection, self.is_for_renewals);
+    }
 }
 
 impl Session {
@@ -151,6 +175,7 @@ impl Session {
                 dialled.capabilities.dialect,
                 dialled.pushes,
                 Arc::clone(&context.events),
+                context.roster.clone(),
                 &mut tasks,
             ),
             outages: OutageDetector::default(),
@@ -168,9 +193,17 @@ impl Session {
             connection,
             peers: Arc::clone(&context.peers),
             grace: context.grace.clone(),
+            // The shards behind a proxy lose their data separately.
+            roster: context
+                .roster
+                .clone()
+                .filter(|_| dialled.capabilities.identity != Identity::Proxy),
             run_id: dialled.run_id,
             epoch: OnceLock::new(),
         });
+        if let Some(roster) = session.roster.as_ref().filter(|_| !context.is_for_renewals) {
+            roster.on_connect(&session);
+        }
         ActiveSession {
             session,
             _tasks: tasks,

@@ -18,6 +18,7 @@ use crate::store::redis::io::handle::PendingReply;
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::reply::string;
 use crate::store::redis::resp::{Commands, Value, cmd};
+use crate::store::redis::roster::Roster;
 use crate::store::{Event, EventHandler};
 use crate::sync::Mutex;
 use crate::telemetry::log;
@@ -43,6 +44,7 @@ impl Tracking {
         dialect: Dialect,
         mut pushes: UnboundedReceiver<Vec<Value>>,
         events: Arc<dyn EventHandler>,
+        roster: Option<Arc<Roster>>,
         tasks: &mut JoinSet<()>,
     ) -> Self {
         let (reply, mut replies) = mpsc::unbounded_channel::<PendingReply>();
@@ -68,7 +70,7 @@ impl Tracking {
                 *shared.lock() = State::Off;
             }
             while let Some(push) = pushes.recv().await {
-                report(&push, &*events);
+                report(&push, &*events, roster.as_deref());
             }
         };
         tasks.spawn(future.boxed());
@@ -85,9 +87,18 @@ impl Tracking {
         keys: &[&str],
         is_renewal: bool,
     ) -> Option<Commands> {
+        self.enable(connection, is_renewal).then(|| {
+            let mut read = cmd(&["CLIENT", "CACHING", "YES"]);
+            read.cmd(&["EXISTS"]).args(keys);
+            read
+        })
+    }
+
+    /// Turns tracking on, after which the server also reports each flush. Returns `false` if it cannot.
+    pub(crate) fn enable(&self, connection: &Connection, is_renewal: bool) -> bool {
         let mut state = self.state.lock();
         if *state == State::Unsupported {
-            return None;
+            return false;
         }
         if std::mem::replace(&mut *state, State::On) == State::Off {
             let mut enable = cmd(&["CLIENT", "TRACKING", "ON", "OPTIN"]);
@@ -98,13 +109,11 @@ impl Tracking {
                 .reply
                 .send(connection.handle.submit(&enable, Priority::Urgent));
         }
-        let mut read = cmd(&["CLIENT", "CACHING", "YES"]);
-        read.cmd(&["EXISTS"]).args(keys);
-        Some(read)
+        true
     }
 }
 
-fn report(push: &[Value], events: &dyn EventHandler) {
+fn report(push: &[Value], events: &dyn EventHandler, roster: Option<&Roster>) {
     match push {
         [kind, ..] if string(kind) != "invalidate" => {}
         [_, Value::Array(keys)] => {
@@ -113,6 +122,11 @@ fn report(push: &[Value], events: &dyn EventHandler) {
             }
         }
         // The server has flushed a database.
-        _ => events.on_event(Event::InvalidatedAll),
+        _ => {
+            events.on_event(Event::InvalidatedAll);
+            if let Some(roster) = roster {
+                roster.repeat_reading();
+            }
+        }
     }
 }

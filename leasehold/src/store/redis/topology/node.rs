@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::future::{FutureExt, OptionFuture};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
@@ -11,11 +12,13 @@ use super::renewal::RenewalConnection;
 use super::successor::Search;
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
+use crate::model::roster::READING_INTERVAL;
 use crate::store::redis::connect::backoff::{IdleBackoff, ReconnectBackoff};
 use crate::store::redis::connect::capabilities::Capabilities;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::master::{Dialled, dial, dial_again};
 use crate::store::redis::grace::FailoverGrace;
+use crate::store::redis::roster::Roster;
 use crate::store::redis::session::demotion::wait_for_demotion;
 use crate::store::redis::session::state::{ActiveSession, Session, SessionContext};
 use crate::store::{Clock, Event};
@@ -32,6 +35,7 @@ pub(crate) struct Node {
     /// Notified when a request waits for a connection.
     needed: Arc<Notify>,
     grace: Option<Arc<FailoverGrace>>,
+    roster: Option<Arc<Roster>>,
     _supervisor: JoinSet<()>,
 }
 
@@ -174,6 +178,11 @@ impl Node {
         }
     }
 
+    /// Returns `true` while the client checks its holds on this master.
+    pub(crate) fn is_checking(&self) -> bool {
+        self.roster.as_ref().is_some_and(|it| it.is_checking())
+    }
+
     /// Returns `true` if the latest attempt to connect failed.
     pub(crate) fn is_down(&self) -> bool {
         self.failed_attempt_at().is_some()
@@ -229,6 +238,28 @@ async fn wait_for_session(
     }
 }
 
+/// Starts another attempt each second while the client is in the `roster`, and returns the first success.
+///
+/// A pending attempt may be for an address that the server has left, but the server's floor runs meanwhile.
+async fn dial_meanwhile(candidates: &[Arc<Endpoint>], roster: Option<&Roster>) -> Dialled {
+    let mut attempts = FuturesUnordered::new();
+    let mut next = Clock::Boot.now().after(READING_INTERVAL);
+    loop {
+        tokio::select! {
+            biased;
+            Some(result) = attempts.next() => if let Ok(dialled) = result {
+                return dialled;
+            },
+            () = Clock::Boot.sleep_until(next) => {
+                next = Clock::Boot.now().after(READING_INTERVAL);
+                if roster.is_some_and(Roster::is_active) {
+                    attempts.push(dial(candidates));
+                }
+            }
+        }
+    }
+}
+
 impl Drop for Node {
     fn drop(&mut self) {
         // A request may still have a session, but its server is no longer the master.
@@ -275,16 +306,27 @@ impl Supervisor {
         let (state, endpoint) = (self.state.subscribe(), self.endpoint.subscribe());
         let (renewal, mut task) = (Arc::clone(&self.renewal), JoinSet::new());
         let needed = Arc::clone(&self.needed);
-        let grace = self.context.grace.clone();
+        let (grace, roster) = (self.context.grace.clone(), self.context.roster.clone());
         let runtime = self.context.runtimes.supervisor.clone();
-        task.spawn_on(self.run(active).boxed(), &runtime);
+        task.spawn_on(self.run_with_roster(active).boxed(), &runtime);
         Node {
             state,
             endpoint,
             renewal,
             needed,
             grace,
+            roster,
             _supervisor: task,
+        }
+    }
+
+    async fn run_with_roster(self, active: Option<ActiveSession>) {
+        let (roster, needed) = (self.context.roster.clone(), Arc::clone(&self.needed));
+        let readings = OptionFuture::from(roster.as_ref().map(|it| it.supervise(&needed)));
+        tokio::select! {
+            biased;
+            () = self.run(active) => {}
+            Some(never) = readings => match never {},
         }
     }
 
@@ -397,6 +439,7 @@ impl Supervisor {
                     Ok(dialled) => return dialled,
                     Err(error) => error,
                 },
+                dialled = dial_meanwhile(&candidates, self.context.roster.as_deref()) => return dialled,
                 // A master that was replaced may not reply until the connect timeout.
                 Ok(()) = self.candidates.changed() => continue,
             };

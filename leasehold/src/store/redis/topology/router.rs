@@ -58,7 +58,13 @@ impl Topology {
         let new_context = |sentinels| {
             let grace = settings.failover_grace.clone();
             let grace = grace.map(|grace| FailoverGrace::new(grace, sentinels));
-            SessionContext::new(&runtimes, &events, Arc::default(), grace)
+            SessionContext::new(
+                &runtimes,
+                &events,
+                Arc::default(),
+                grace,
+                settings.roster.as_ref(),
+            )
         };
         let hosts = watch::Sender::default();
         let (masters, sentinels) = match Servers::new(url, settings)? {

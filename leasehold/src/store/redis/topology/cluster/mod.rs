@@ -24,6 +24,7 @@ use crate::store::redis::address::Address;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::login_error::from_unconfirmed_server;
 use crate::store::redis::connect::membership::Membership;
+use crate::store::redis::connect::settings::RosterSettings;
 use crate::store::redis::connect::settings::{GraceSettings, Runtimes};
 use crate::store::redis::error::Redirect;
 use crate::store::redis::grace::FailoverGrace;
@@ -64,6 +65,7 @@ struct ClusterState {
     membership: Arc<Membership>,
     runtimes: Runtimes,
     failover_grace: Option<GraceSettings>,
+    roster: Option<RosterSettings>,
     /// The user's choice of the pub/sub mode.
     sharded_pubsub: Option<bool>,
     supported_pubsub: PubSubMode,
@@ -427,7 +429,13 @@ impl ClusterState {
             .clone()
             .map(|grace| FailoverGrace::new(grace, None));
         let stale = Arc::clone(&self.stale);
-        let context = SessionContext::new(&self.runtimes, &self.events, stale, grace);
+        let context = SessionContext::new(
+            &self.runtimes,
+            &self.events,
+            stale,
+            grace,
+            self.roster.as_ref(),
+        );
         Ok(Arc::new(Node::lazy(endpoint, masters, context)))
     }
 }

@@ -116,6 +116,7 @@ impl Cluster {
             url_node,
             runtimes: context.runtimes,
             failover_grace: settings.failover_grace.clone(),
+            roster: settings.roster.clone(),
             sharded_pubsub: settings.sharded_pubsub,
             supported_pubsub: discovered.supported_pubsub,
             events: context.events,

@@ -1,0 +1,59 @@
+//! Deletes the entries of a closed client from the rosters, even if the process is about to exit.
+//!
+//! After a restart, the other clients would otherwise wait for this one until its leases had ended.
+
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+
+use super::exit::Awaited;
+use super::reaper::InFlightGuard;
+use super::shared::Shared;
+use crate::model::Timestamp;
+use crate::model::roster::READING_INTERVAL;
+
+/// Dropping it before [`Departure::run`] has finished moves the work to the renewal thread.
+pub(crate) struct Departure(Option<(Arc<Shared>, InFlightGuard)>);
+
+impl Departure {
+    /// Returns `None` unless the client is in a roster.
+    pub(crate) fn of(shared: &Arc<Shared>) -> Option<Self> {
+        let is_active = shared.store.grace()?.is_active();
+        is_active.then(|| Self(Some((Arc::clone(shared), shared.reaper.in_flight()))))
+    }
+
+    pub(crate) async fn run(mut self) {
+        if let Some((shared, _)) = &self.0 {
+            depart(shared, Timestamp::NEVER).await;
+        }
+        self.0 = None;
+    }
+}
+
+impl Drop for Departure {
+    fn drop(&mut self) {
+        let Some((shared, in_flight)) = self.0.take() else {
+            return;
+        };
+        let Some(runtime) = shared.store.renewal_runtime() else {
+            return;
+        };
+        Arc::clone(&shared.reaper.exit).wait_for(Awaited::Departure, |exit| {
+            let future = async move {
+                depart(&shared, Timestamp::NEVER).await;
+                // A closed client disconnects once nothing is in flight.
+                drop(in_flight);
+                let _ = exit.send(Ok(()));
+            };
+            runtime.spawn(future.boxed());
+        });
+    }
+}
+
+/// Waits briefly, and not beyond `deadline`, because the entries lapse anyway.
+pub(crate) async fn depart(shared: &Shared, deadline: Timestamp) {
+    if let Some(grace) = shared.store.grace() {
+        let soon = shared.clock.now().after(READING_INTERVAL);
+        grace.depart(deadline.min(soon)).await;
+    }
+}

@@ -1,0 +1,28 @@
+//! What a store needs from its client after it may have lost locks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+
+use crate::model::HoldId;
+use crate::model::roster::{Checked, Restore};
+
+/// The holds of one client. Only [`Holder::check`] may take long.
+pub(crate) trait Holder: Send + Sync {
+    /// Returns `true` if the client has a hold, or is acquiring or releasing one.
+    fn has_holds(&self) -> bool;
+
+    /// Returns for how long the guards that checks have found lost may still be in use.
+    fn lost_guards_in_use_for(&self) -> Duration;
+
+    /// Keeps the holds with these IDs from being restored.
+    fn on_force_unlock(&self, ids: &[HoldId]);
+
+    /// Checks the holds for which [`Store::is_checking`](super::Store::is_checking) returns `true`.
+    fn check(
+        self: Arc<Self>,
+        restore: Restore,
+        may_follow_restart: bool,
+    ) -> BoxFuture<'static, Checked>;
+}

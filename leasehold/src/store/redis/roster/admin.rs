@@ -1,0 +1,147 @@
+//! The uses of a roster by a client that need not be in it.
+
+use std::time::Duration;
+
+use super::script::{ROSTER, Reply, TRAILER, Target};
+use crate::error::Result;
+use crate::model::roster::roster_key;
+use crate::model::{ClientId, HoldId, Timestamp};
+use crate::store::redis::error;
+use crate::store::redis::grace::marker::key_in_cluster;
+use crate::store::redis::io::lanes::Priority;
+use crate::store::redis::reply::string;
+use crate::store::redis::resp::{Commands, Value, cmd};
+use crate::store::redis::script::ScriptMode;
+use crate::store::redis::session::connection::Connection;
+
+/// How many beginnings of a name a force-unlock tries as the prefix of its holders.
+const MAX_PREFIXES: usize = 8;
+
+/// Returns the rosters of these `prefixes` on the master of `connection`. A cluster node may lack a slot for one.
+async fn keys(
+    connection: &Connection,
+    prefixes: &[&str],
+    deadline: Timestamp,
+) -> Result<Vec<String>> {
+    let untagged = prefixes.iter().map(|prefix| roster_key(prefix));
+    if !connection.capabilities.is_cluster_node {
+        return Ok(untagged.collect());
+    }
+    let nodes = cluster_nodes(connection, deadline).await?;
+    Ok(untagged
+        .filter_map(|key| key_in_cluster(key, &nodes))
+        .collect())
+}
+
+pub(super) async fn cluster_nodes(connection: &Connection, deadline: Timestamp) -> Result<String> {
+    let nodes = send(connection, &cmd(&["CLUSTER", "NODES"]), deadline).await?;
+    Ok(string(&nodes))
+}
+
+/// Returns the last reply, unless that is an error.
+async fn send(connection: &Connection, commands: &Commands, deadline: Timestamp) -> Result<Value> {
+    match connection
+        .send(commands, Priority::Urgent, deadline)
+        .await?
+    {
+        Value::ServerError(rejection) => Err(error::classify(&rejection, "").error),
+        reply => Ok(reply),
+    }
+}
+
+/// Runs an `action` of the script on the roster of each prefix, and returns the last reply.
+async fn run(
+    connection: &Connection,
+    prefixes: &[&str],
+    (action, argument): (&str, &str),
+    deadline: Timestamp,
+) -> Result<Value> {
+    let scripts = connection.capabilities.scripts;
+    let keys = keys(connection, prefixes, deadline).await?;
+    if keys.is_empty() {
+        return Ok(Value::Nil);
+    }
+    let mut pipeline = Commands::default();
+    if scripts == ScriptMode::Hash {
+        pipeline.append(&ROSTER.source().load());
+    }
+    for key in &keys {
+        let target = Target {
+            key,
+            scripts,
+            has_info: false,
+        };
+        pipeline.append(&target.call(action, argument));
+    }
+    send(connection, &pipeline, deadline).await
+}
+
+/// Returns for how long the roster of `prefix` stays closed if no client returns. Writes nothing.
+pub(in crate::store::redis) async fn read_pause(
+    connection: &Connection,
+    prefix: &str,
+    deadline: Timestamp,
+) -> Result<Duration> {
+    match run(connection, &[prefix], ("peek", ""), deadline).await {
+        Ok(Value::Nil) => Ok(Duration::ZERO),
+        Ok(reply) => Ok(Reply::parse(&reply)?.reading.pause.unwrap_or_default()),
+        Err(error) if error.is_retryable() => Err(error),
+        // Clients do without the roster on such a server.
+        Err(_) => Ok(Duration::ZERO),
+    }
+}
+
+/// Tells the clients of these `holds` of the lock `name` not to restore them. This is best effort.
+///
+/// An operator can give the whole name without the holders' prefix, so this also tries the name up to each
+/// of its first separators.
+pub(in crate::store::redis) async fn note_force_unlock(
+    connection: &Connection,
+    (name, own_prefix): (&str, &str),
+    holds: &[HoldId],
+    deadline: Timestamp,
+) {
+    let separators = name.match_indices(|c: char| c.is_ascii_punctuation());
+    let guesses = separators.map(|(at, _)| &name[..=at]).take(MAX_PREFIXES);
+    let mut prefixes = Vec::from_iter(guesses.chain(["", own_prefix]));
+    prefixes.sort_unstable();
+    prefixes.dedup();
+    let ids = Vec::from_iter(holds.iter().map(HoldId::as_str)).join(" ");
+    let note = run(connection, &prefixes, ("note", &ids), deadline);
+    let _ = connection.promptly(note).await;
+}
+
+/// Returns `true` if the roster of `prefix` has an entry for `client`.
+pub(in crate::store::redis) async fn has_entry(
+    connection: &Connection,
+    prefix: &str,
+    client: ClientId,
+    deadline: Timestamp,
+) -> Result<bool> {
+    let Some(key) = keys(connection, &[prefix], deadline).await?.pop() else {
+        return Ok(false);
+    };
+    let entry = send(
+        connection,
+        &cmd(&["HGET", &key, &client.to_string()]),
+        deadline,
+    )
+    .await?;
+    Ok(entry != Value::Nil)
+}
+
+/// Returns two pipelines that write nothing. The first reads the roster `key`, and the second calls `INFO` in a
+/// script. Each tries both ways to run its script, whose reply is nil or an array.
+pub(in crate::store::redis) fn trials(key: &str) -> [Commands; 2] {
+    let [mut peek, mut trailer] = [&ROSTER, &TRAILER].map(|script| script.source().load());
+    for scripts in [ScriptMode::Hash, ScriptMode::Text] {
+        let target = Target {
+            key,
+            scripts,
+            has_info: false,
+        };
+        peek.append(&target.call("peek", ""));
+        trailer.append(&target.trailer(true));
+    }
+    [peek, trailer]
+}

@@ -1,0 +1,350 @@
+//! Applies the [rules of the roster](crate::model::roster) to the requests for one master.
+//!
+//! This file has what requests call. They never change what the client knows of the roster, but only
+//! compare their replies with it. The master's supervisor runs [`readings`] and the checks.
+
+mod admin;
+mod listing;
+mod readings;
+mod report;
+mod script;
+
+use std::future::pending;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::sync::{Notify, watch};
+
+use super::connect::settings::RosterSettings;
+use super::resp::{Commands, Value};
+use super::session::connection::Connection;
+use crate::error::{Error, PauseKind, Result};
+use crate::model::roster::{FLOOR, Grant, Lease, LossVerdict, Member, Verdict, roster_key};
+use crate::model::{HoldId, Timestamp};
+use crate::store::{Clock, EventHandler, InFlight};
+use crate::sync::Mutex;
+
+pub(super) use admin::{has_entry, note_force_unlock, read_pause, trials};
+#[cfg(feature = "__test-util")]
+pub(crate) use script::{HAS_OPENED_SCRIPT, ROSTER_SCRIPT};
+
+/// What the roster needs of a session with its master.
+pub(crate) trait Link: Send + Sync + 'static {
+    fn connection(&self) -> &Connection;
+
+    /// Waits until a command is unlikely to come between a `WAIT` and its repetition.
+    fn waits_settled(&self) -> BoxFuture<'_, ()>;
+
+    /// Asks the supervisor to check that the server is still a master.
+    fn doubt_role(&self);
+
+    /// Makes the server report each flush, if it can.
+    fn track_flushes(&self);
+}
+
+/// What the sessions of one node share.
+pub(crate) struct Roster {
+    settings: RosterSettings,
+    events: Arc<dyn EventHandler>,
+    state: Mutex<State>,
+    /// Notified when a reading may be due earlier than planned.
+    wanted: Notify,
+    /// Changes after each reading and check, and with each connection.
+    changed: watch::Sender<()>,
+}
+
+#[derive(Default)]
+struct State {
+    /// `None` while the client is idle.
+    member: Option<Member>,
+    main: Option<Weak<dyn Link>>,
+    /// The connection of the request that has last needed a reading.
+    preferred: Option<Weak<dyn Link>>,
+    server: ServerState,
+    /// Why the latest reading has failed, and when it was sent.
+    failure: Option<(Error, Timestamp)>,
+    reports: report::Reports,
+    /// The holds that the latest reading has listed as force-unlocked.
+    unlocked: Arc<[HoldId]>,
+    has_departed: bool,
+}
+
+/// What the client has learned of a server, or done to it, since its main connection was opened.
+#[derive(Default)]
+struct ServerState {
+    /// `None` on a cluster node until the first reading, and when the key's slot has moved.
+    key: Option<String>,
+    /// The ID of a cluster node, and when the client has last chosen the key from its slots.
+    node: String,
+    located_at: Option<Timestamp>,
+    trailer: Option<Arc<Commands>>,
+    has_scripts: bool,
+    lacks_info: bool,
+    is_named: bool,
+    listing: listing::Listing,
+    /// The server cannot keep a roster, so every reply counts until the next attempt.
+    off_until: Option<Timestamp>,
+}
+
+impl ServerState {
+    fn set_key(&mut self, key: Option<String>) {
+        self.trailer = key
+            .as_deref()
+            .map(|key| Arc::new(script::plain_trailer(key)));
+        self.key = key;
+    }
+}
+
+impl State {
+    /// Returns the member, unless the client is idle or does without the roster.
+    fn member(&mut self, now: Timestamp) -> Option<&mut Member> {
+        let is_off = self.server.off_until.is_some_and(|until| now < until);
+        self.member.as_mut().filter(|_| !is_off)
+    }
+
+    fn judge(&mut self, grant: &Grant<'_>, lease: Lease, now: Timestamp) -> Verdict {
+        // The engine itself rolls back a grant that has expired, or whose client is closed.
+        if self.has_departed || now >= grant.queued_at.after(lease.length) {
+            return Verdict::Counts;
+        }
+        self.member.get_or_insert_with(|| Member::new(now));
+        self.member(now)
+            .map_or(Verdict::Counts, |it| it.judge(grant))
+    }
+}
+
+/// A reply that has granted a new hold.
+#[derive(Clone, Copy)]
+pub(super) struct GrantReply<'a> {
+    pub(super) lease: Lease,
+    pub(super) queued_at: Timestamp,
+    pub(super) trailer: Option<&'a Value>,
+}
+
+impl<'a> GrantReply<'a> {
+    fn grant(self) -> Grant<'a> {
+        Grant {
+            queued_at: self.queued_at,
+            read_at: None,
+            trailer: script::parse_trailer(self.trailer),
+            is_vetted: false,
+        }
+    }
+}
+
+impl Roster {
+    pub(crate) fn new(settings: RosterSettings, events: &Arc<dyn EventHandler>) -> Arc<Self> {
+        Arc::new(Self {
+            settings,
+            events: Arc::clone(events),
+            state: Mutex::default(),
+            wanted: Notify::new(),
+            changed: watch::Sender::new(()),
+        })
+    }
+
+    /// Records the new main connection, before any request can use it.
+    pub(super) fn on_connect(&self, main: &Arc<impl Link>) {
+        let mut state = self.state.lock();
+        (state.main, state.preferred) = (Some(downgrade(main)), None);
+        (state.server, state.failure) = (ServerState::default(), None);
+        if !main.connection().capabilities.is_cluster_node {
+            state
+                .server
+                .set_key(Some(roster_key(&self.settings.prefix)));
+        }
+        if let Some(member) = &mut state.member {
+            member.on_reconnect();
+        }
+        drop(state);
+        self.wanted.notify_one();
+        self.changed.send_replace(());
+    }
+
+    /// Makes the client active, and returns the trailer for a request that asks for `lease`.
+    ///
+    /// Fails for a new hold if the era is known to be closed.
+    pub(super) fn prepare(
+        self: &Arc<Self>,
+        session: &Arc<impl Link>,
+        lease: Lease,
+        now: Timestamp,
+    ) -> Result<Option<Arc<Commands>>> {
+        let mut state = self.state.lock();
+        let member = state.member.get_or_insert_with(|| Member::new(now));
+        let is_inherited = !lease.is_new && member.on_existing_hold();
+        if member.on_request(lease.length, now) || is_inherited {
+            self.wanted.notify_one();
+        } else if !lease.is_new && member.is_overdue(now) {
+            // Renewals use the master's other connection if one is silent.
+            state.preferred = Some(downgrade(session));
+            self.wanted.notify_one();
+        }
+        let Some(member) = state.member(now).filter(|_| lease.is_new) else {
+            return Ok(None);
+        };
+        match member.paused_until().filter(|&end| now < end) {
+            Some(end) => Err(self.pause_error(&state, end)),
+            None => Ok(state.server.trailer.clone()),
+        }
+    }
+
+    /// Returns `true` if `reply` counts without a further reading.
+    pub(super) fn counts_at_once(&self, reply: GrantReply<'_>) -> bool {
+        let mut state = self.state.lock();
+        state.judge(&reply.grant(), reply.lease, reply.queued_at) == Verdict::Counts
+    }
+
+    /// Checks that a `reply` on `session` counts. `in_flight` belongs to its hold.
+    pub(super) async fn confirm(
+        self: &Arc<Self>,
+        session: &Arc<impl Link>,
+        reply: GrantReply<'_>,
+        in_flight: &InFlight,
+        deadline: Timestamp,
+    ) -> Result<()> {
+        let read_at = Clock::Boot.now();
+        if let Some(Value::ServerError(_)) = reply.trailer {
+            self.state.lock().server.has_scripts = false;
+        }
+        let decide = |state: &mut State, now: Timestamp| {
+            let grant = Grant {
+                read_at: Some(read_at),
+                is_vetted: in_flight
+                    .vetted_at()
+                    .is_some_and(|at| now < at.after(FLOOR)),
+                ..reply.grant()
+            };
+            match state.judge(&grant, reply.lease, now) {
+                Verdict::Counts => Some(Ok(())),
+                Verdict::Undecided => None,
+                Verdict::Paused(end) => Some(Err(self.pause_error(state, end))),
+                Verdict::Tentative(until) => {
+                    in_flight.mark_tentative(until.max(now));
+                    let server = &session.connection().server;
+                    Some(Err(state.reports.tentative(server, until.since(now))))
+                }
+            }
+        };
+        self.await_decision(session, read_at, deadline, decide)
+            .await?
+    }
+
+    /// Asks for the reading that [`Self::explain_loss`] will need. Returns `false` if it needs none.
+    pub(super) fn on_missing_hold(&self, session: &Arc<impl Link>, now: Timestamp) -> bool {
+        let mut state = self.state.lock();
+        let is_active = state.member(now).is_some();
+        if is_active {
+            self.want_reading(&mut state, session, now);
+        }
+        is_active
+    }
+
+    /// Decides about a request from `submitted_at`, whose reply from `read_at` has not found its hold.
+    pub(super) async fn explain_loss(
+        &self,
+        session: &Arc<impl Link>,
+        (submitted_at, read_at): (Timestamp, Timestamp),
+        deadline: Timestamp,
+    ) -> Result<LossVerdict> {
+        let decide = |state: &mut State, now| match state.member(now) {
+            Some(member) => member.judge_loss(submitted_at, read_at),
+            None => Some(LossVerdict::Lost),
+        };
+        self.await_decision(session, read_at, deadline, decide)
+            .await
+    }
+
+    pub(super) fn unlocked(&self) -> Arc<[HoldId]> {
+        Arc::clone(&self.state.lock().unlocked)
+    }
+
+    /// Calls `decide` until it has a result, and meanwhile asks for a reading from `read_at` or later.
+    async fn await_decision<T>(
+        &self,
+        session: &Arc<impl Link>,
+        read_at: Timestamp,
+        deadline: Timestamp,
+        decide: impl Fn(&mut State, Timestamp) -> Option<T>,
+    ) -> Result<T> {
+        let connection = session.connection();
+        let mut changed = self.changed.subscribe();
+        loop {
+            {
+                let (mut state, now) = (self.state.lock(), Clock::Boot.now());
+                if let Some(result) = decide(&mut state, now) {
+                    return Ok(result);
+                }
+                if let Some((error, _)) = state.failure.as_ref().filter(|it| it.1 >= read_at) {
+                    return Err(error.clone());
+                }
+                self.want_reading(&mut state, session, read_at);
+            }
+            tokio::select! {
+                biased;
+                _ = changed.changed() => {}
+                () = connection.handle.driver.stopped() => {}
+                () = Clock::Boot.sleep_until(deadline) => {
+                    return Err(connection.timeout(deadline.since(read_at)));
+                }
+            }
+            if !connection.is_open() {
+                let server = &connection.server;
+                return Err(Error::unavailable(format!(
+                    "the connection to {server} was lost"
+                )));
+            }
+        }
+    }
+
+    fn want_reading(&self, state: &mut State, session: &Arc<impl Link>, from: Timestamp) {
+        state.preferred = Some(downgrade(session));
+        if let Some(member) = &mut state.member {
+            member.want_reading(from);
+        }
+        self.wanted.notify_one();
+    }
+
+    /// Returns `true` while the client checks its holds on this master.
+    pub(super) fn is_checking(&self) -> bool {
+        self.state
+            .lock()
+            .member
+            .as_ref()
+            .is_some_and(Member::is_checking)
+    }
+
+    /// Returns for how long the master is known to grant no lock.
+    pub(super) fn remaining_pause(&self) -> Option<Duration> {
+        let now = Clock::Boot.now();
+        let end = self.state.lock().member(now)?.paused_until()?;
+        (now < end).then(|| end.since(now))
+    }
+
+    fn pause_error(self: &Arc<Self>, state: &State, end: Timestamp) -> Error {
+        let (roster, changed) = (Arc::downgrade(self), self.changed.subscribe());
+        let is_over = move || {
+            roster
+                .upgrade()
+                .is_none_or(|it| it.remaining_pause().is_none())
+        };
+        let early_end = move || {
+            let (mut changed, is_over) = (changed.clone(), is_over.clone());
+            Box::pin(async move {
+                while !is_over() {
+                    if changed.changed().await.is_err() {
+                        pending::<()>().await;
+                    }
+                }
+            }) as _
+        };
+        let remaining = end.since(Clock::Boot.now());
+        let message = state.reports.describe_pause(remaining);
+        Error::paused(message, PauseKind::Restoring, remaining, early_end)
+    }
+}
+
+fn downgrade<T: Link>(session: &Arc<T>) -> Weak<dyn Link> {
+    Arc::<T>::downgrade(session)
+}

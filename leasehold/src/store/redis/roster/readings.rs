@@ -1,0 +1,411 @@
+//! What the supervisor of a master does for the roster: it takes the readings, and runs the checks.
+
+use std::convert::Infallible;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::future::{OptionFuture, join};
+use tokio::sync::Notify;
+
+use super::script::{Extras, ROSTER, Reply, TRAILER, Target};
+use super::{Link, Roster, State, admin, listing};
+use crate::error::{Error, Result};
+use crate::model::Timestamp;
+use crate::model::roster::{
+    Checked, FLOOR, LAPSE, Member, PAUSE_INTERVAL, Question, READING_INTERVAL, roster_key,
+};
+use crate::store::Clock;
+use crate::store::redis::error::{self, Subject};
+use crate::store::redis::grace::marker::key_in_cluster;
+use crate::store::redis::io::lanes::Priority;
+use crate::store::redis::resp::{Commands, Value};
+use crate::store::redis::script::{ScriptMode, is_missing};
+use crate::store::redis::slots::own_id;
+
+/// For how long a client does without the roster after the server has first refused it.
+const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
+
+enum Step {
+    Idle,
+    Sleep(Timestamp),
+    Read(Arc<dyn Link>, Question),
+}
+
+/// Why a reading has no result.
+enum Failure {
+    /// The server has lost the script.
+    Unloaded,
+    /// The cluster node has no slot for the key, or has lost the one that it had.
+    Misplaced,
+    Error(Error),
+}
+
+impl State {
+    fn session(&self) -> Option<Arc<dyn Link>> {
+        let sessions = [&self.preferred, &self.main].into_iter();
+        sessions
+            .flatten()
+            .filter_map(Weak::upgrade)
+            .find(|it| it.connection().is_open())
+    }
+}
+
+impl Roster {
+    /// Serves the client for as long as its node exists. `needed` ends the idle backoff of a reconnect.
+    pub(in crate::store::redis) async fn supervise(&self, needed: &Notify) -> Infallible {
+        tokio::select! {
+            biased;
+            never = self.take_readings(needed) => never,
+            never = self.run_checks() => never,
+        }
+    }
+
+    async fn take_readings(&self, needed: &Notify) -> Infallible {
+        loop {
+            match self.next_step(needed) {
+                Step::Idle => {
+                    // A caller may have been waiting for a reading.
+                    self.changed.send_replace(());
+                    self.wanted.notified().await;
+                }
+                Step::Sleep(until) => {
+                    Clock::Boot.timeout_at(until, self.wanted.notified()).await;
+                }
+                Step::Read(session, question) => tokio::select! {
+                    biased;
+                    () = self.read(&*session, &question) => self.changed.send_replace(()),
+                    // One connection of a master can be silent while the other works.
+                    () = self.prefers_other_than(&session) => self.repeat_reading(),
+                },
+            }
+        }
+    }
+
+    fn next_step(&self, needed: &Notify) -> Step {
+        let has_holds = self.events.holder().is_some_and(|it| it.has_holds());
+        let (state, now) = (&mut *self.state.lock(), Clock::Boot.now());
+        let session = state
+            .session()
+            .filter(|_| state.server.off_until.is_none_or(|it| it <= now));
+        let Some(member) = state.member.as_mut().filter(|_| !state.has_departed) else {
+            return Step::Idle;
+        };
+        if (session.is_none() || state.failure.is_some()) && member.is_obsolete(has_holds, now) {
+            state.member = None;
+            return Step::Idle;
+        }
+        let Some(session) = session else {
+            needed.notify_one();
+            return Step::Sleep(now.after(READING_INTERVAL));
+        };
+        let retry_at = state
+            .failure
+            .as_ref()
+            .map(|(_, at)| at.after(PAUSE_INTERVAL));
+        let due = member.next_reading().max(retry_at.unwrap_or(now));
+        if now < due {
+            return Step::Sleep(due);
+        }
+        if !member.is_idle(has_holds, now) {
+            return Step::Read(session, member.ask(now));
+        }
+        if let Some(farewell) = self.leave(state, &*session) {
+            session
+                .connection()
+                .handle
+                .submit_detached(&farewell, Priority::Urgent);
+        }
+        Step::Idle
+    }
+
+    async fn prefers_other_than(&self, session: &Arc<dyn Link>) {
+        // A slow link would otherwise abandon each reading for the next request.
+        session
+            .connection()
+            .handle
+            .silence
+            .lasts(PAUSE_INTERVAL)
+            .await;
+        while self
+            .state
+            .lock()
+            .session()
+            .is_none_or(|it| Arc::ptr_eq(&it, session))
+        {
+            self.wanted.notified().await;
+        }
+    }
+
+    pub(in crate::store::redis) fn repeat_reading(&self) {
+        if let Some(member) = &mut self.state.lock().member {
+            member.repeat_reading();
+        }
+        self.wanted.notify_one();
+    }
+
+    async fn read(&self, session: &dyn Link, question: &Question) {
+        // A reading writes, so a `WAIT` that is repeated after it would require a later offset.
+        let limit = Clock::Boot.now().after(FLOOR * 2);
+        Clock::Boot.timeout_at(limit, session.waits_settled()).await;
+        let sent_at = Clock::Boot.now();
+        let result = match self.send(session, question).await {
+            Err(Failure::Unloaded | Failure::Misplaced) => self.send(session, question).await,
+            result => result,
+        };
+        // The reply of a replaced server says nothing about the next one.
+        let result = result.and_then(|reply| {
+            let lost = || Error::unavailable("the connection to the master was lost");
+            let is_open = session.connection().is_open();
+            is_open
+                .then_some(reply)
+                .ok_or_else(|| Failure::Error(lost()))
+        });
+        match result {
+            Ok(reply) => self.on_reply(session, question, reply, sent_at),
+            Err(failure) => self.on_failure(session, failure, sent_at),
+        }
+    }
+
+    async fn send(&self, session: &dyn Link, question: &Question) -> Result<Reply, Failure> {
+        let connection = session.connection();
+        let scripts = connection.capabilities.scripts;
+        let key = self.state.lock().server.key.clone();
+        let key = match key {
+            Some(key) => key,
+            None => self.locate(session).await?,
+        };
+        let holder = self.events.holder();
+        let owed = holder
+            .map(|it| it.lost_guards_in_use_for())
+            .unwrap_or_default();
+        let listed = self.list_clients(session).await;
+        let mut pipeline = Commands::default();
+        {
+            let state = &mut *self.state.lock();
+            if state.has_departed {
+                // The entry would outlive the client.
+                return Err(Failure::Error(Error::unavailable("the client is closed")));
+            }
+            self.set_name(state, true);
+            let server = &mut state.server;
+            if !std::mem::replace(&mut server.has_scripts, true) && scripts == ScriptMode::Hash {
+                pipeline.append(&ROSTER.source().load());
+                pipeline.append(&TRAILER.source().load());
+            }
+            let target = Target {
+                key: &key,
+                scripts,
+                has_info: !server.lacks_info,
+            };
+
+            let client = self.settings.client.to_string();
+            pipeline.append(&target.ask(
+                "read",
+                (&client, &server.node),
+                question,
+                &Extras { owed, listed },
+            ));
+        }
+        let reply = connection.send(&pipeline, Priority::Urgent, Timestamp::NEVER);
+        // A new slot can change the key that new clients choose, and causes no redirect.
+        let located_at = self.state.lock().server.located_at;
+        let is_old = located_at.is_some_and(|at| !Clock::Boot.is_before(at.after(LAPSE)));
+        let current = OptionFuture::from(is_old.then(|| self.locate(session)));
+        let (reply, current) = join(reply, current).await;
+        if current.transpose()?.is_some_and(|it| it != key) {
+            return Err(Failure::Misplaced);
+        }
+        match reply.map_err(Failure::Error)? {
+            reply if is_missing(&reply) => {
+                self.state.lock().server.has_scripts = false;
+                Err(Failure::Unloaded)
+            }
+            Value::ServerError(rejection) => {
+                let class = error::classify(&rejection, &key);
+                match class.subject {
+                    // The first reading can precede a request, which must get its own definite reply.
+                    _ if question.checked.is_none() => {}
+                    Subject::Connection => connection.close(),
+                    Subject::Server => session.doubt_role(),
+                    Subject::Request | Subject::Unknown => {}
+                }
+                if class.redirect.is_none() {
+                    return Err(Failure::Error(class.error));
+                }
+                self.state.lock().server.set_key(None);
+                Err(Failure::Misplaced)
+            }
+            reply => Reply::parse(&reply).map_err(Failure::Error),
+        }
+    }
+
+    /// Chooses the roster's key from the slots of a cluster node.
+    async fn locate(&self, session: &dyn Link) -> Result<String, Failure> {
+        let nodes = admin::cluster_nodes(session.connection(), Timestamp::NEVER).await;
+        let nodes = nodes.map_err(Failure::Error)?;
+        let key = key_in_cluster(roster_key(&self.settings.prefix), &nodes);
+        let server = &mut self.state.lock().server;
+        if server.key != key {
+            server.set_key(key.clone());
+        }
+        own_id(&nodes)
+            .unwrap_or_default()
+            .clone_into(&mut server.node);
+        server.located_at = Some(Clock::Boot.now());
+        key.ok_or(Failure::Misplaced)
+    }
+
+    fn on_reply(&self, session: &dyn Link, question: &Question, reply: Reply, sent_at: Timestamp) {
+        if let Some(holder) = self.events.holder().filter(|_| !reply.unlocked.is_empty()) {
+            holder.on_force_unlock(&reply.unlocked);
+        }
+        let (state, connection) = (&mut *self.state.lock(), session.connection());
+        state.failure = None;
+        state.unlocked = Arc::clone(&reply.unlocked);
+        state
+            .reports
+            .on_reading(&connection.server, question, &reply);
+        // After the next flush, this client then checks in at once, even if it has no hold.
+        if self.settings.key_tracking && reply.reading.clients > 1 {
+            session.track_flushes();
+        }
+        let server = &mut state.server;
+        server.lacks_info = !reply.has_info;
+        let has_new_listing = listing::on_reading(&mut server.listing, connection, &reply);
+        if let Some(key) = &server.key {
+            let scripts = connection.capabilities.scripts;
+            let target = Target {
+                key,
+                scripts,
+                has_info: reply.has_info,
+            };
+            server.trailer = Some(Arc::new(target.trailer(reply.reading.evictions.is_some())));
+        }
+        if let Some(member) = &mut state.member {
+            member.on_reading(question, reply.reading, sent_at, Clock::Boot.now());
+            if has_new_listing {
+                member.repeat_reading();
+            }
+        }
+    }
+
+    fn on_failure(&self, session: &dyn Link, failure: Failure, sent_at: Timestamp) {
+        self.repeat_reading();
+        let (state, connection) = (&mut *self.state.lock(), session.connection());
+        let error = match failure {
+            _ if !connection.is_open() => return,
+            Failure::Error(error) if error.is_retryable() => {
+                state.failure = Some((error, sent_at));
+                return;
+            }
+            Failure::Error(error) => Some(error),
+            Failure::Unloaded => Some(Error::unavailable("the server does not keep the script")),
+            Failure::Misplaced => None,
+        };
+        // The refusal of a server that has kept a roster, and a migration, are likely to end soon.
+        let is_lasting =
+            error.is_some() && state.member.as_ref().and_then(Member::reading).is_none();
+        let interval = if is_lasting {
+            REFUSAL_INTERVAL
+        } else {
+            READING_INTERVAL
+        };
+        state.server.off_until = Some(Clock::Boot.now().after(interval));
+        state.failure = None;
+        if let Some(error) = error {
+            state.reports.on_refusal(&connection.server, &error);
+        }
+    }
+
+    async fn run_checks(&self) -> Infallible {
+        let mut changed = self.changed.subscribe();
+        loop {
+            let _ = changed.changed().await;
+            let (check, main) = {
+                let mut state = self.state.lock();
+                (
+                    state.member.as_mut().and_then(Member::start_check),
+                    state.main.clone(),
+                )
+            };
+            let Some(check) = check else { continue };
+            let run = async {
+                match self.events.holder() {
+                    Some(holder) => {
+                        holder
+                            .check(check.restore, check.may_follow_restart())
+                            .await
+                    }
+                    None => Checked::default(),
+                }
+            };
+            let reconnected = changed.wait_for(|()| !self.is_main(main.as_ref()));
+            let found = tokio::select! {
+                biased;
+                // Only a reading shows whether the next server allows a restore.
+                () = async { drop(reconnected.await) } => Checked { is_incomplete: true, ..Checked::default() },
+                found = run => found,
+            };
+            if let Some(member) = &mut self.state.lock().member {
+                member.on_checked(check, found, Clock::Boot.now());
+            }
+            self.wanted.notify_one();
+            self.changed.send_replace(());
+        }
+    }
+
+    fn is_main(&self, session: Option<&Weak<dyn Link>>) -> bool {
+        let state = self.state.lock();
+        state
+            .main
+            .as_ref()
+            .zip(session)
+            .is_some_and(|(main, session)| main.ptr_eq(session))
+    }
+
+    /// Makes the client idle. Returns the commands that delete its entry, if it may have one.
+    fn leave(&self, state: &mut State, session: &dyn Link) -> Option<Commands> {
+        let question = state.member.take()?.ask(Clock::Boot.now());
+        self.set_name(state, false);
+        let server = &state.server;
+        let scripts = session.connection().capabilities.scripts;
+        let target = Target {
+            key: server.key.as_deref()?,
+            scripts,
+            has_info: !server.lacks_info,
+        };
+        let client = self.settings.client.to_string();
+        Some(target.ask(
+            "leave",
+            (&client, &server.node),
+            &question,
+            &Extras::default(),
+        ))
+    }
+
+    pub(in crate::store::redis) fn is_active(&self) -> bool {
+        self.state.lock().member(Clock::Boot.now()).is_some()
+    }
+
+    /// Deletes the entry of a client that is closing, and ends its readings.
+    pub(in crate::store::redis) async fn depart(&self, deadline: Timestamp) {
+        let farewell = {
+            let state = &mut *self.state.lock();
+            state.has_departed = true;
+            let session = state
+                .session()
+                .filter(|_| state.member(Clock::Boot.now()).is_some());
+            let farewell = session.and_then(|it| Some((self.leave(state, &*it)?, it)));
+            state.member = None;
+            farewell
+        };
+        self.changed.send_replace(());
+        if let Some((commands, session)) = farewell {
+            // The entry lapses anyway.
+            let _ = session
+                .connection()
+                .send(&commands, Priority::Urgent, deadline)
+                .await;
+        }
+    }
+}

@@ -1,0 +1,319 @@
+-- Records a client in the roster of this master, and starts or opens an era.
+-- Not idempotent: a client that leaves twice can count as two that have returned.
+-- Its first write is a deletion, which a replica rejects. A server at maxmemory accepts it, and
+-- every later write of the same script.
+-- KEYS[1]  the roster
+-- ARGV[1]  the action: 'read', 'leave', 'note', or 'peek', which writes nothing
+-- ARGV[2]  the client's ID, or for 'note', hold IDs with a space between them
+-- ARGV[3]  1 if the script may call INFO, or else 0
+-- ARGV     for 'read' and 'leave', from the fourth: the arguments of `read`, below
+-- reply    nil | for 'read' and 'peek', an array of names and values
+local roster, action, client, has_info = KEYS[1], ARGV[1], ARGV[2], ARGV[3] == '1'
+
+-- All times are in ms. `model/roster` explains the first three.
+local FLOOR, LAPSE, MAX_LEASE = 2000, 5000, 120000
+local SWEEP_INTERVAL, SWEEP_INTERVAL_IN_PAUSE = 1000, 100
+local IDLE_TTL = 86400000
+-- An LRU cache evicts no lock while it has this many keys, and evicts a lower share per second.
+local LRU_KEYS, LRU_SHARE = 1000, 0.1
+-- For how long an evicted lock suspends that assumption.
+local LRU_SUSPENSION = 600000
+local NOTE_TTL, MAX_NOTE_BYTES = LAPSE + MAX_LEASE, 16384
+local MAX_NAMED_CLIENTS = 5
+
+local time = redis.call('time')
+local now = time[1] * 1000 + math.floor(time[2] / 1000)
+
+local function text(value)
+    return type(value) == 'number' and string.format('%.0f', value) or value
+end
+
+local function info(section)
+    local reply = has_info and redis.pcall('info', section)
+    has_info = type(reply) == 'string'
+    return has_info and reply or ''
+end
+
+-- Returns nil for a missing field, and for zeros, which some servers report instead of an ID.
+local function field(section, name)
+    local value = string.match(section, '\n' .. name .. ':([%w-]*)')
+    return value and not string.find(value, '^0*$') and value or nil
+end
+
+-- The state is a list of NAME=VALUE. A name that ends in `_id` has a text, and any other a number.
+local function load_state()
+    local state = {}
+    for name, value in string.gmatch(redis.call('hget', roster, 'state') or '', '([%w_]+)=(%S+)') do
+        state[name] = string.find(name, '_id$') and value or tonumber(string.match(value, '^%d+$') or 0)
+    end
+    return setmetatable(state, {__index = function(_, name)
+        return not string.find(name, '_id$') and 0 or nil
+    end})
+end
+
+local state = load_state()
+local is_open = state.era_id and redis.call('hget', roster, 'open') == state.era_id
+
+local function save_state()
+    local items = {}
+    for name, value in pairs(state) do
+        table.insert(items, name .. '=' .. text(value))
+    end
+    table.sort(items)
+    redis.call('hset', roster, 'open', is_open and state.era_id or '-', 'state', table.concat(items, ' '))
+end
+
+local function parse_entry(entry)
+    local seen, lease, blocks_until = string.match(entry or '', '^(%d+) (%d+) (%d+)$')
+    if seen then
+        return tonumber(seen), math.min(lease, MAX_LEASE), math.min(blocks_until, now + MAX_LEASE)
+    end
+end
+
+local function put_entry(name, seen, lease, blocks_until)
+    redis.call('hset', roster, name, text(seen) .. ' ' .. text(lease) .. ' ' .. text(blocks_until))
+end
+
+-- Returns the lines "TIME HOLD..." of the recent force-unlocks.
+local function recent_notes()
+    local notes = {}
+    for line, at in string.gmatch(redis.call('hget', roster, 'unlocked') or '', '((%d+) [^\n]*)') do
+        if math.abs(now - at) < NOTE_TTL then
+            table.insert(notes, line)
+        end
+    end
+    return table.concat(notes, '\n')
+end
+
+-- Returns why the server may have lost data since the last reading, or nil.
+local function detect_loss(run_id, replication)
+    if not state.era_id then
+        return 'missing'
+    elseif run_id and state.run_id and run_id ~= state.run_id then
+        return 'restart'
+    end
+    -- The replication ID also changes when the first replica attaches, but only a promotion sets the second one.
+    local id = field(replication, 'master_replid')
+    local is_promoted = id and state.replication_id and id ~= state.replication_id
+        and (field(replication, 'master_replid2') or not run_id)
+    return is_promoted and 'restart' or nil
+end
+
+-- Returns true if a migration has brought the roster from another shard of the cluster.
+local function is_foreign(node, replication)
+    local id, stored = field(replication, 'master_replid'), state.replication_id
+    return node ~= '' and node ~= (state.node_id or node)
+        and id and stored and stored ~= id and stored ~= field(replication, 'master_replid2')
+end
+
+local function start_era(cause)
+    -- An era that has not opened passes on what the reports have shown.
+    if is_open then
+        state.known_at, state.expected, state.expected_until = state.read_at, 0, 0
+    end
+    state.era_id, state.cause_id = time[1] .. '.' .. time[2], cause
+    state.start, state.floor, state.returned, state.swept_at = now, now + FLOOR, 0, 0
+    is_open = false
+    -- The key is a roster from its first write on, even if a later command is denied.
+    redis.call('hset', roster, 'open', '-')
+end
+
+-- Deletes the lapsed entries, and sums up the others. In a new era, each of them blocks.
+local function sweep(is_new_era)
+    local fields, awaited = redis.call('hgetall', roster), {}
+    state.swept_at, state.size, state.longest, state.blocked_until, state.absent_until = now, 0, 0, 0, 0
+    for i = 1, #fields, 2 do
+        local name, seen, lease, blocks_until = fields[i], parse_entry(fields[i + 1])
+        if seen and name ~= client and (is_new_era or seen > now or blocks_until == now + MAX_LEASE) then
+            seen = math.min(seen, now - 1)
+            blocks_until = math.max(blocks_until, math.min(now, seen + LAPSE) + lease)
+            put_entry(name, seen, lease, blocks_until)
+        end
+        local blocks = seen and not is_open and blocks_until > now
+        if blocks or seen and now <= seen + LAPSE then
+            state.size, state.longest = state.size + 1, math.max(state.longest, lease)
+        elseif seen then
+            redis.call('hdel', roster, name)
+        end
+        state.blocked_until = math.max(state.blocked_until, blocks and blocks_until or 0)
+        -- A client that is checking its holds ends its block long before that time.
+        if blocks and (seen < state.start or now >= state.floor) then
+            state.absent_until = math.max(state.absent_until, blocks_until)
+            awaited[math.min(#awaited + 1, MAX_NAMED_CLIENTS)] = name
+        end
+    end
+    state.awaited_id = awaited[1] and table.concat(awaited, ',')
+    local memory = info('memory')
+    local policy = field(memory, 'maxmemory') and field(memory, 'maxmemory_policy')
+    if has_info then
+        state.policy_id = policy ~= 'noeviction' and policy or nil
+    end
+end
+
+local function missing_clients()
+    return now < state.expected_until and math.max(state.expected - state.returned, 0) or 0
+end
+
+local function pause_end()
+    return math.max(state.floor, state.absent_until, missing_clients() > 0 and state.expected_until or 0)
+end
+
+-- Records when the server has last evicted keys that may include a lock.
+local function watch_evictions()
+    local evicted = tonumber(field(info('stats'), 'evicted_keys') or 0)
+    if state.counted_at == 0 then
+        state.evicted, state.counted, state.counted_at = evicted, evicted, now
+    end
+    local keys, pattern = 0, state.policy_id == 'allkeys-lru' and ':keys=(%d+)' or 'expires=(%d+)'
+    if string.find(state.policy_id, 'lru') and now > state.lock_evicted_at + LRU_SUSPENSION then
+        for count in string.gmatch(info('keyspace'), pattern) do
+            keys = keys + count
+        end
+    end
+    state.harmless = keys >= LRU_KEYS and math.floor(keys * LRU_SHARE) or 0
+    local per_second = math.abs(evicted - state.counted) / math.max((now - state.counted_at) / 1000, 1)
+    if evicted ~= state.evicted and per_second >= state.harmless then
+        state.evicted_at = now
+    end
+    state.evicted = evicted
+    if now >= state.counted_at + 1000 then
+        state.counted, state.counted_at = evicted, now
+    end
+end
+
+local function describe()
+    local reply = {
+        'era', state.era_id, 'cause', state.cause_id or '', 'now', now, 'age', now - state.start,
+        'open_for', now - state.opened_at,
+        'is_open', is_open and 1 or 0, 'remaining', is_open and 0 or math.max(pause_end() - now, 0),
+        'floor', math.max(state.floor - now, 0), 'awaited', state.awaited_id or '',
+        'missing', missing_clients(), 'size', state.size, 'longest', state.longest,
+        'policy', state.policy_id or '', 'evicted', state.evicted, 'harmless', state.harmless,
+        'quiet', now - state.evicted_at, 'unlocked', recent_notes(), 'has_info', has_info and 1 or 0,
+        'sees_restarts', has_info and state.run_id and 1 or 0,
+    }
+    for i = 2, #reply, 2 do
+        reply[i] = text(reply[i])
+    end
+    return reply
+end
+
+-- A step of the clock must not prolong a pause, or postpone a sweep.
+local function clamp_times()
+    for _, name in ipairs({'start', 'opened_at', 'read_at', 'known_at', 'evicted_at', 'lock_evicted_at', 'counted_at'}) do
+        state[name] = math.min(state[name], now)
+    end
+    state.swept_at = state.swept_at <= now and state.swept_at or 0
+    state.floor = math.min(state.floor, now + FLOOR)
+    state.expected_until = math.min(state.expected_until, now + LAPSE + MAX_LEASE)
+end
+
+-- Returns true if each client that a server lists as active has an entry.
+local function have_entries(clients)
+    for id in string.gmatch(clients, '%S+') do
+        if not redis.call('hget', roster, id) then
+            return false
+        end
+    end
+    return true
+end
+
+-- node         the server's ID in its cluster, or empty
+-- lease        the client's longest lease
+-- checked      the era in which it has checked its holds, or empty if it has had none.
+--              It is ? if its holds are from another master, so that no report expects it
+-- owed         for how long its lost guards may still be in use
+-- ends         an era that must end, because the client has found a key missing
+-- was_evicted  1 if the server has evicted one of its locks
+-- report_*     after a reconnect: the time and the size of the last open roster that it has read,
+--              and for how long the leases in that roster may still last
+-- listed_in    the era in which it has found the `listed` clients to be the only active ones
+local function read(node, lease, checked, owed, ends, was_evicted, report_at, report_size, report_left, listed_in, listed)
+    local run_id, replication = field(info('server'), 'run_id'), info('replication')
+    if is_foreign(node, replication) then
+        redis.call('del', roster)
+        state, is_open = load_state(), false
+    end
+    local cause = detect_loss(run_id, replication) or is_open and ends == state.era_id and 'removed'
+    if cause then
+        start_era(cause)
+    end
+    state.run_id, state.node_id = run_id or state.run_id, node ~= '' and node or nil
+    state.replication_id = field(replication, 'master_replid') or state.replication_id
+    if was_evicted == '1' then
+        state.lock_evicted_at, state.evicted_at = now, now
+    end
+
+    local seen, _, blocked_until = parse_entry(redis.call('hget', roster, client))
+    local returns = checked ~= '' and checked ~= state.era_id
+    if returns and checked ~= '?' and (cause or not seen or seen < state.start) then
+        state.returned = state.returned + 1
+    end
+    if not is_open and tonumber(report_at) > state.known_at then
+        state.known_at, state.expected = tonumber(report_at), tonumber(report_size)
+        state.expected_until = now + report_left
+    end
+    local blocks_for = not is_open and tonumber(returns and lease or owed) or 0
+    put_entry(client, now, tonumber(lease), blocks_for > 0 and now + blocks_for or 0)
+    if not seen then
+        state.size = state.size + 1
+    end
+    state.longest = math.max(state.longest, tonumber(lease))
+
+    local is_complete = listed_in == state.era_id and state.cause_id == 'missing' and have_entries(listed)
+    if is_complete then
+        state.floor = math.min(state.floor, now)
+    end
+    -- Only a sweep opens the era, because the sums are out of date without one.
+    local has_finished = blocks_for == 0 and (blocked_until or 0) > 0 and state.floor <= now
+    local interval = is_open and SWEEP_INTERVAL or SWEEP_INTERVAL_IN_PAUSE
+    if now >= state.swept_at + interval or not is_open and (is_complete or has_finished) then
+        sweep(cause)
+        if not is_open and math.max(pause_end(), state.blocked_until) <= now then
+            is_open, state.opened_at = true, now
+        end
+    end
+    if state.policy_id and has_info then
+        watch_evictions()
+    end
+    state.read_at = now
+    save_state()
+end
+
+if action == 'peek' then
+    clamp_times()
+    return state.era_id and describe()
+end
+redis.call('hdel', roster, 'leasehold:probe')
+if action == 'note' then
+    if state.era_id then
+        local notes = recent_notes() .. '\n' .. text(now) .. ' ' .. client
+        redis.call('hset', roster, 'unlocked', string.match(string.sub(notes, -MAX_NOTE_BYTES), '\n(.*)') or '')
+    end
+    return nil
+end
+if not state.era_id and redis.call('hlen', roster) > 0 and not redis.call('hget', roster, 'open') then
+    return redis.error_reply('DAMAGED the key is a hash without the field open')
+end
+-- A policy that evicts only keys with a TTL must not take a roster that is in use.
+local may_expire, ttl = not string.find(state.policy_id or '', '^volatile'), redis.call('pttl', roster)
+if ttl >= 0 and not may_expire then
+    -- The documented ACL does not allow PERSIST.
+    local fields = redis.call('hgetall', roster)
+    redis.call('del', roster)
+    for i = 1, #fields, 2 do
+        redis.call('hset', roster, fields[i], fields[i + 1])
+    end
+end
+clamp_times()
+-- A client that leaves reads too, because the others may expect it to return.
+read(unpack(ARGV, 4))
+if action == 'leave' then
+    redis.call('hdel', roster, client)
+    sweep(false)
+    save_state()
+end
+if state.size == 0 or may_expire and ttl < IDLE_TTL / 2 then
+    redis.call('pexpire', roster, IDLE_TTL)
+end
+return action == 'read' and describe() or nil
