@@ -17,6 +17,7 @@ mod connections;
 mod container;
 mod counts;
 mod cron;
+mod data_loss;
 mod doctor;
 mod election;
 mod errors;

@@ -12,6 +12,7 @@ mod backlog;
 mod blocked;
 mod cluster;
 mod crash;
+mod data_loss;
 mod deduplication;
 mod descriptors;
 mod dns;

@@ -2,6 +2,7 @@
 
 mod calls;
 mod client_record;
+mod data_loss;
 mod dead_connections;
 mod denied_wait;
 mod deployments;

@@ -13,6 +13,7 @@ mod manual_value;
 mod new_records;
 mod optional_fields;
 mod recovery_file;
+mod roster;
 mod serialized;
 mod spawning;
 mod urls;
