@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_sim::sim::Host;
 
 use super::journal::{Anomaly, AnomalyKind, Fault, Injected};
-use super::plan::{BURST, Plan};
+use super::plan::{BURST, Plan, ServerFault};
 use crate::world::deployment::Topology;
 use crate::world::link::Effect;
 
@@ -13,6 +13,8 @@ use crate::world::link::Effect;
 const MAX_FAIR_ROUND_TRIP: Duration = Duration::from_millis(2500);
 /// Several requests of this length fit in any time limit, even that of a RedLock for one server.
 const HARMLESS_DELAY: Duration = Duration::from_millis(10);
+/// The manual's limit for a holder that must notice a loss of data in time.
+const MAX_ROSTER_ROUND_TRIP: Duration = Duration::from_millis(300);
 /// How long a client may take to reconnect to a server that has returned, and to check its locks.
 const MAX_DETECTION_TIME: Duration = Duration::from_secs(3);
 
@@ -54,7 +56,11 @@ impl Conditions {
         faults.sort_by_key(|fault| fault.end);
         let may_lose_keys = faults.iter().any(|injected| match injected.fault {
             _ if injected.end < since => false,
-            Fault::DataLoss | Fault::Flush | Fault::Deletion | Fault::SecondMaster => true,
+            Fault::DataLoss
+            | Fault::Flush
+            | Fault::Eviction
+            | Fault::Deletion
+            | Fault::SecondMaster => true,
             // Of two replicas, the one that has not acknowledged a write can be promoted.
             Fault::Failover => !plan.waits_for_replica || plan.has_three_nodes,
             _ => false,
@@ -135,9 +141,13 @@ impl Conditions {
             {
                 true
             }
-            // A failover can undo a confirmed release.
+            // A failover or a snapshot can undo a confirmed release.
             AnomalyKind::FalseBusy { is_one_owner: true } => {
-                plan.topology.has_replicas() && self.has_any(&Fault::LOSING_WRITES)
+                let has_snapshots = plan
+                    .server_faults
+                    .contains(&ServerFault::RestartFromSnapshot);
+                (plan.topology.has_replicas() && self.has_any(&Fault::LOSING_WRITES))
+                    || (has_snapshots && self.has_any(&[Fault::DataLoss]))
             }
             // The acquire of another call can also arrive late on an old connection.
             AnomalyKind::FalseBusy { .. } | AnomalyKind::Reconnected { .. } => {
@@ -171,7 +181,23 @@ impl Conditions {
         // A RedLock does not count a server that has restarted.
         plan.topology != Topology::RedLock
             && self.may_lose_keys
-            && (!plan.has_grace() || self.defeats_grace)
+            && if plan.has_grace() {
+                self.defeats_grace
+            } else {
+                self.defeats_roster(plan)
+            }
+    }
+
+    /// Returns `true` unless the only faults are losses of data, which a connected holder notices in time.
+    fn defeats_roster(&self, plan: &Plan) -> bool {
+        let is_covered = |fault: &Fault| match fault {
+            Fault::Flush | Fault::Eviction => true,
+            // A master with a replica can be replaced while it restarts.
+            Fault::DataLoss => !plan.topology.has_replicas(),
+            _ => false,
+        };
+        let is_distant = self.round_trip > MAX_ROSTER_ROUND_TRIP || self.rate.is_some();
+        is_distant || !self.others.iter().all(is_covered)
     }
 
     /// Returns `true` if a holder must learn of a lost key without waiting for its next renewal.

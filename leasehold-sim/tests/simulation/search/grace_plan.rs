@@ -136,7 +136,7 @@ fn covered_faults(topology: Topology) -> &'static [ServerFault] {
     }
 }
 
-fn add_work(plan: &mut Plan) {
+pub(super) fn add_work(plan: &mut Plan) {
     let mut added = vec![Work::Lock(one_of(&CONTENDED))];
     added.extend(one_of::<&[_]>(&[
         &[],

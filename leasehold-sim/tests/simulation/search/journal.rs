@@ -72,6 +72,8 @@ pub(super) enum Fault {
     DataLoss,
     /// Removes all data, but closes no connection.
     Flush,
+    /// Removes the keys that have a TTL.
+    Eviction,
     Migration,
     /// Removes the keys of locks, but neither values nor counts.
     Deletion,
@@ -82,7 +84,8 @@ pub(super) enum Fault {
 
 impl Fault {
     /// The faults after which a server may lack any recent write.
-    pub(super) const LOSING_WRITES: [Self; 4] = [
+    pub(super) const LOSING_WRITES: [Self; 5] = [
+        Self::Eviction,
         Self::Failover,
         Self::DataLoss,
         Self::Flush,

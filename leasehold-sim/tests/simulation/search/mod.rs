@@ -4,6 +4,7 @@ mod conditions;
 mod conversions;
 mod counts;
 mod crowd;
+mod data_loss_plan;
 mod draw;
 mod environment;
 mod grace;
@@ -41,6 +42,7 @@ use plan::Plan;
 const DEFAULT_SEEDS: u64 = 6;
 const ENVIRONMENT_SEEDS: u64 = 25;
 const GRACE_SEEDS: u64 = 8;
+const DATA_LOSS_SEEDS: u64 = 5;
 const THREE_NODE_SEEDS: u64 = 3;
 const SUCCESSOR_SEEDS: u64 = 5;
 const LOOP_SEEDS: u64 = 4;
@@ -112,6 +114,14 @@ fn no_loop_ends_silently_or_repeats_a_success() {
     let simulation = Simulation::new(loops::run);
     run_seeds(&simulation, LOOP_SEEDS, LONG_RUN_COST, |seed| {
         format!("{:?}", loops::topology(seed))
+    });
+}
+
+#[test]
+fn no_loss_of_data_gives_two_holders_by_default() {
+    let simulation = Simulation::new(|seed| run::run(data_loss_plan::new(seed)));
+    run_seeds(&simulation, DATA_LOSS_SEEDS, 1, |seed| {
+        format!("{:?}", data_loss_plan::topology(seed))
     });
 }
 

@@ -244,6 +244,10 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
             .for_each(cut_renewal_connection);
         sleep(length).await;
     }
+    if fault == ServerFault::RestartFromSnapshot {
+        let () = master.query(&["SAVE"]).await;
+        sleep(any_scale(plan.ttl, 4)).await;
+    }
     let active = ActiveFault::begin(consequence(plan, fault), None);
     match fault {
         ServerFault::FlushScripts => return master.query(&["SCRIPT", "FLUSH"]).await,
@@ -256,7 +260,10 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
         ServerFault::CutOffMaster => cut_off_master(shared, master, replica.unwrap(), length).await,
         ServerFault::Split(kind) => split(shared, kind, master, length).await,
         ServerFault::Blackout => black_out(shared).await,
-        ServerFault::Restart => restart(shared, master, length).await,
+        ServerFault::Restart | ServerFault::RestartFromSnapshot => {
+            restart(shared, master, length).await;
+        }
+        ServerFault::Evict => return master.evict_all().await,
         ServerFault::Failover => {
             // The replica misses the master's last writes.
             let lag = wire::impair(Scope::BetweenServers, Effect::Silence);
@@ -464,12 +471,18 @@ fn consequence(plan: &Plan, fault: ServerFault) -> Fault {
         (ServerFault::FlushAll, _) => Fault::Flush,
         (ServerFault::Migration, _) => Fault::Migration,
         (ServerFault::RefuseWrites | ServerFault::Blackout, _) => Fault::Outage,
-        (ServerFault::Restart, _) if plan.is_durable => Fault::Outage,
+        (ServerFault::Evict, _) => Fault::Eviction,
+        (ServerFault::Restart | ServerFault::RestartFromSnapshot, _) if plan.is_durable => {
+            Fault::Outage
+        }
         (ServerFault::Pause, Topology::RedLock) | (ServerFault::LastingOutage, _) => {
             Fault::Minority
         }
         (ServerFault::DeleteKeys, _) => Fault::Deletion,
-        (ServerFault::Restart | ServerFault::SecondMaster, _) => Fault::DataLoss,
+        (
+            ServerFault::Restart | ServerFault::RestartFromSnapshot | ServerFault::SecondMaster,
+            _,
+        ) => Fault::DataLoss,
         (ServerFault::Failover | ServerFault::CutOffMaster | ServerFault::Split(_), _)
         | (ServerFault::Pause, Topology::Sentinel | Topology::Cluster)
         | (ServerFault::Switchover, Topology::Sentinel) => Fault::Failover,

@@ -70,7 +70,7 @@ pub(super) struct Plan {
 pub(super) enum Grace {
     Off,
     On,
-    /// The oracles expect the setting, but the clients lack it.
+    /// The oracles expect the setting, but the clients have `off`.
     Omitted,
 }
 
@@ -147,6 +147,10 @@ pub(crate) enum ServerFault {
     RefuseWrites,
     Pause,
     Restart,
+    /// The server restarts without the writes since a recent snapshot.
+    RestartFromSnapshot,
+    /// The server evicts every key with a TTL.
+    Evict,
     Failover,
     Switchover,
     Migration,
@@ -485,7 +489,8 @@ impl Plan {
             .replicas(self.waits_for_replica.into());
         match self.grace {
             Grace::On => builder.failover_grace(self.longest_ttl()),
-            Grace::Off | Grace::Omitted => builder,
+            Grace::Off => builder,
+            Grace::Omitted => builder.failover_grace_off(),
         }
     }
 

@@ -67,9 +67,9 @@ pub(super) async fn run(plan: Plan) {
     let hosts = hosts
         .unwrap_or_else(|| fail(&format!("{plan:?}\nhang: a call did not finish")))
         .concat();
+    // The last key may outlast its release.
+    sleep(plan.min_hold).await;
     if let Some(eras) = eras {
-        // The last key may outlast its release.
-        sleep(plan.min_hold).await;
         eras.abort();
     }
     inspect_servers(shared).await;
@@ -89,11 +89,14 @@ pub(super) async fn run(plan: Plan) {
 }
 
 async fn set_up(plan: Plan) -> &'static Shared {
-    let settings = if plan.is_durable { DURABLE } else { "" };
+    let mut settings = if plan.is_durable { DURABLE } else { "" }.to_owned();
+    if plan.server_faults.contains(&ServerFault::Evict) {
+        settings += "\nmaxmemory 1gb\nmaxmemory-policy volatile-random";
+    }
     let deployment = if plan.has_three_nodes {
         Deployment::with_three_nodes(plan.topology).await
     } else {
-        Deployment::start(plan.topology, settings).await
+        Deployment::start(plan.topology, &settings).await
     };
     if plan.topology == Topology::RedLock {
         // A new server does not count toward the quorum until then.
