@@ -62,6 +62,7 @@ impl Server {
         loop {
             if let Ok(mut server) = Self::at(url.clone()).await {
                 server.child = Some((child, directory));
+                server.open_era().await;
                 return Ok(server);
             }
             if begun.elapsed() > Duration::from_secs(10) || child.try_wait()?.is_some() {
@@ -69,6 +70,14 @@ impl Server {
                 return Err(format!("{program:?} exited or was not ready within 10s").into());
             }
             sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Spares the first lock the pause of a new server. A cluster node or a replica rejects the key.
+    async fn open_era(&self) {
+        for words in leasehold::testing::open_era_commands("") {
+            let mut command = redis::Cmd::new();
+            let _ = command.arg(words).exec_async(&mut self.connection()).await;
         }
     }
 

@@ -1,4 +1,4 @@
-//! The cost of the failover grace: throughput, round trips, and the pause after a loss of data.
+//! The cost of the roster and of the failover grace: throughput, round trips, and the pause after a loss of data.
 
 use std::time::Duration;
 
@@ -34,8 +34,16 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
     let one = cores::separate(async |server| compare(run, server, 1).await).await?;
     many.add_table(report, "Throughput with a grace", SEPARATE_CORES);
     one.add_table(report, "One task with a grace", SEPARATE_CORES);
-    let label = format!("{TASKS} tasks: ops/s with a grace / without");
-    report.target(&label, Target::AtLeast(0.85), &many.relative_throughput(1));
+    for (tasks, comparison) in [(TASKS, &many), (1, &one)] {
+        let label = format!("Tasks: {tasks}, ops/s by default / with `off`");
+        report.target(
+            &label,
+            Target::AtLeast(0.97),
+            &comparison.relative_throughput(1),
+        );
+    }
+    let label = format!("{TASKS} tasks: ops/s with a grace / with `off`");
+    report.target(&label, Target::AtLeast(0.85), &many.relative_throughput(2));
 
     // This scenario flushes its server, so it never uses that of `--url`.
     let server = Server::start().await?;
@@ -54,9 +62,10 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
 
 async fn compare(run: &Run, server: &Server, tasks: usize) -> Result<Comparison, BoxError> {
     let plain = Client::builder().ttl(LONGEST_LEASE);
-    let plain = plain.connect(server.url()).await?;
+    let off = plain.clone().failover_grace_off();
     let clients = [
-        ("`Mutex`", plain),
+        ("`off`", off.connect(server.url()).await?),
+        ("by default", plain.connect(server.url()).await?),
         ("with a grace", connect(server.url()).await?),
     ];
     let mut variants = clients.each_ref().map(|(label, client)| {
