@@ -1,11 +1,12 @@
 //! The types that describe a request to a store and its result.
 
+use std::convert::identity;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
-use futures_util::future::{BoxFuture, FutureExt, join};
+use futures_util::future::{BoxFuture, FutureExt, try_join};
 
 use crate::error::{Error, Result};
 use crate::model::grace::Claim;
@@ -330,8 +331,13 @@ impl<T: Send + 'static> Response<T> {
     /// Adds the reply to a `read` that was submitted just before, if it has one.
     pub(crate) fn after<U: Send + 'static>(self, read: Response<U>) -> Response<(Option<U>, T)> {
         let idempotent = self.idempotent;
-        let both = join(read, self)
-            .map(|(read, outcome)| outcome.map(|reply| (read.into_result().ok(), reply)));
+        let read = read.map(|read| Ok(read.into_result().ok()));
+        // A failure does not wait for the read.
+        let own = self.map(|outcome| match outcome {
+            Outcome::Done(reply) => Ok(reply),
+            failure => Err(failure.map(|reply| (None, reply))),
+        });
+        let both = try_join(read, own).map(|both| both.map_or_else(identity, Outcome::Done));
         Response::new(both.boxed(), idempotent)
     }
 
