@@ -19,7 +19,8 @@ pub(super) async fn a_fixed_lease_expires(kind: Kind) {
     let begun = Instant::now();
     let guard = one.mutex("m").fixed_lease(ms(300)).lock().await.unwrap();
     let lease = guard.lease();
-    assert!(lease.state() == LeaseState::Held || may_have_expired(begun, ms(300)));
+    // A lease is uncertain after half of its time without a check.
+    assert!(lease.state() == LeaseState::Held || may_have_expired(begun, ms(150)));
     assert!(lease.remaining() <= ms(300) - ms(3) - ms(2));
     let next = two.mutex("m").lock().await.unwrap();
     assert_eq!(
