@@ -4,7 +4,6 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::future::{FutureExt, OptionFuture};
-use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
@@ -238,24 +237,18 @@ async fn wait_for_session(
     }
 }
 
-/// Starts another attempt each second while the client is in the `roster`, and returns the first success.
+/// Makes one further attempt each second while the client is in the `roster`, and returns the first success.
 ///
 /// A pending attempt may be for an address that the server has left, but the server's floor runs meanwhile.
 async fn dial_meanwhile(candidates: &[Arc<Endpoint>], roster: Option<&Roster>) -> Dialled {
-    let mut attempts = FuturesUnordered::new();
     let mut next = Clock::Boot.now().after(READING_INTERVAL);
     loop {
-        tokio::select! {
-            biased;
-            Some(result) = attempts.next() => if let Ok(dialled) = result {
-                return dialled;
-            },
-            () = Clock::Boot.sleep_until(next) => {
-                next = Clock::Boot.now().after(READING_INTERVAL);
-                if roster.is_some_and(Roster::is_active) {
-                    attempts.push(dial(candidates));
-                }
-            }
+        Clock::Boot.sleep_until(next).await;
+        next = Clock::Boot.now().after(READING_INTERVAL);
+        if roster.is_some_and(Roster::is_active)
+            && let Some(Ok(dialled)) = Clock::Boot.timeout_at(next, dial(candidates)).await
+        {
+            return dialled;
         }
     }
 }
