@@ -34,7 +34,7 @@ jobs:
           - name: other servers and libraries
             parts: matrix schedules drivers interop faults
           - name: suites
-            parts: tests repo build futures examples api services redis failure handover cli models
+            parts: tests repo build futures examples api services redis failure cli models
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:

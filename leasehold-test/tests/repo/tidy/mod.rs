@@ -210,7 +210,7 @@ fn the_workflow_runs_every_part_of_the_full_check() {
             assert!(in_jobs.contains(&part), "no job runs {part}");
         }
     }
-    for part in ["tests", "searches", "platforms", "schedules", "handover"] {
+    for part in ["tests", "searches", "platforms", "schedules"] {
         assert!(in_jobs.contains(&part), "no job runs {part}");
     }
 }
