@@ -41,7 +41,7 @@ pub fn is_recovering(client: &Client, name: &str) -> bool {
 
 /// Like [`Job::try_start_for`], but calls `retry` if the mutex is still busy after `wait`, or with
 /// the rest of a failover grace. While that returns a delay, this sleeps and asks for the same
-/// period again. A grace that ends early also ends its sleep.
+/// period again. A pause that ends early also ends its sleep.
 ///
 /// # Errors
 ///
@@ -63,7 +63,7 @@ pub fn prepare_retry(client: &Client, name: &str, error: &Error) -> bool {
     name.is_ok_and(|name| engine::prepare_retry(engine, &name, error))
 }
 
-/// Waits until the failover grace that has caused `error` is known to end earlier than
+/// Waits until the pause that has caused `error` is known to end earlier than
 /// [reported](Error::grace_remaining). This sends no request, and may never complete.
 pub async fn grace_ends_early(error: &Error) {
     error.grace_ends_early().await;

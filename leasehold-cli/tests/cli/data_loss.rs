@@ -25,10 +25,7 @@ fn run_keeps_its_lock_through_a_flush_and_a_restart() {
     std::fs::write(fixture.file("stop"), "").unwrap();
     let result = holder.wait();
     assert_eq!(result.code, 0, "{result:?}");
-    assert!(
-        result.stderr.contains("holders restore theirs"),
-        "{result:?}"
-    );
+    assert!(result.stderr.contains("new locks pause"), "{result:?}");
 }
 
 #[test]

@@ -18,23 +18,6 @@ fn durable_servers(fixture: &Fixture) -> [Server; 3] {
     })
 }
 
-/// Waits until the clients of `server` have read the era this many more `times`.
-fn wait_for_readings(server: &Server, times: usize) {
-    // Each reading of a known era calls `HGET` twice.
-    let readings = || {
-        let stats = server.command("INFO commandstats");
-        let calls = stats.split("cmdstat_hget:calls=").nth(1).unwrap_or("0");
-        calls.split(',').next().unwrap().parse::<usize>().unwrap() / 2
-    };
-    let target = readings() + times;
-    eventually("the era is read", || readings() >= target);
-}
-
-fn end_grace(server: &Server) {
-    let reply = server.command("HSET leasehold:era direct \"1 missing\"");
-    assert_eq!(reply, ":0\r\n");
-}
-
 #[test]
 fn every_way_to_acquire_waits_for_the_grace_and_says_why() {
     let fixture = Fixture::redis();
@@ -65,54 +48,6 @@ fn every_way_to_acquire_waits_for_the_grace_and_says_why() {
         |text: &String| text.contains("failover grace") && text.contains("first use");
     assert!(warnings.clone().any(is_explained), "{results:?}");
     assert!(warnings.all(|text| text.matches("failover grace").count() <= 1));
-}
-
-#[test]
-fn every_way_to_wait_notices_a_backdated_marker() {
-    let fixture = Fixture::redis();
-    let lines = [
-        "run a -- true",
-        "run -n b -- true",
-        "run --wait 100ms c -- true",
-        "run --once-per 1day d -- true",
-        "run --cron @yearly --tz UTC e -- true",
-        "acquire --lease 4s -n f",
-        "elect g -- true",
-        "wait h",
-    ];
-    let log = |index: usize| format!("log{index}");
-    let waiters = Vec::from_iter(lines.iter().enumerate().map(|(index, line)| {
-        let mut command = fixture.leasehold(&Vec::from_iter(line.split(' ')));
-        let log = std::fs::File::create(fixture.file(&log(index))).unwrap();
-        command.env("LEASEHOLD_FAILOVER_GRACE", "10m").stderr(log);
-        crate::support::Process::spawn(&mut command)
-    }));
-    for index in 0..lines.len() {
-        fixture.wait_for_text(&log(index), "is in its failover grace");
-    }
-    // A client warns when it connects, so wait until each has had time to start its sleep.
-    wait_for_readings(fixture.server(), lines.len() * 3);
-    end_grace(fixture.server());
-    for (line, waiter) in lines.iter().zip(waiters) {
-        assert_eq!(waiter.wait().code, 0, "{line}");
-    }
-}
-
-#[test]
-fn a_red_lock_notices_that_the_markers_of_a_majority_are_backdated() {
-    let fixture = Fixture::local();
-    let servers = durable_servers(&fixture);
-    let urls = servers.each_ref().map(Server::url);
-    let mut args = [&["run", "-n"][..], &LONG].concat();
-    args.extend(urls.iter().flat_map(|url| ["--url", url]));
-    args.extend(["job", "--", "true"]);
-    let waiter = fixture.start(&args);
-    for server in &servers[1..] {
-        wait_for_readings(server, 3);
-        end_grace(server);
-    }
-    let result = waiter.wait();
-    assert_eq!(result.code, 0, "{result:?}");
 }
 
 #[test]
@@ -241,7 +176,7 @@ fn doctor_starts_the_first_grace_and_says_what_it_covers() {
     let without = fixture.exec(&["doctor"]);
     assert_eq!(without.code, 1, "{without:?}");
     assert!(
-        without.stdout.contains("or set --failover-grace"),
+        without.stdout.contains("by default, locks stay exclusive"),
         "{without:?}"
     );
 

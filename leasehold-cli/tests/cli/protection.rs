@@ -37,6 +37,12 @@ async fn end_grace(master: &Server) {
 /// Returns the URL that `doctor` advises, after it has started the first grace with that URL.
 fn run_doctor_twice(fixture: &Fixture, url: &str) -> String {
     let report = exec(fixture, url, "doctor").stdout;
+    assert!(
+        report.contains("by default, locks stay exclusive"),
+        "{report}"
+    );
+    assert!(!report.contains("the URL with protection"), "{report}");
+    let report = exec(fixture, &format!("{url}?failover_grace=30s"), "doctor").stdout;
     let mut lines = report.lines();
     let advised = lines.find_map(|line| line.split_once("the URL with protection is "));
     let (_, advised) = advised.unwrap_or_else(|| panic!("{report}"));
@@ -257,6 +263,23 @@ async fn the_default_ttl_applies_to_renew_and_elect_and_is_lowered_for_a_red_loc
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn doctor_says_whether_the_default_covers_a_partition() {
+    let (fixture, group) = (&Fixture::local(), Group::start().await);
+    let one_sentinel = format!(
+        "redis-sentinel://127.0.0.1:{}/locks",
+        group.sentinels[0].port()
+    );
+    for (url, expected) in [
+        (group.url(), "a failover and a partition"),
+        (one_sentinel, "omits a sentinel"),
+        (group.direct_url(), "still leads some clients to it"),
+    ] {
+        let report = exec(fixture, &url, "doctor").stdout;
+        assert!(report.contains(expected), "{report}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn doctor_advises_no_grace_for_a_red_lock() {
     let (fixture, servers) = (
         &Fixture::local(),
@@ -264,7 +287,7 @@ async fn doctor_advises_no_grace_for_a_red_lock() {
     );
     let [one, other] = servers.each_ref().map(Server::url);
     let reports = [
-        exec(fixture, &one, "doctor"),
+        exec(fixture, &format!("{one}?failover_grace=30s"), "doctor"),
         fixture.exec(&["doctor", "--url", &one, "--url", &other]),
     ];
     for advice in ["?failover_grace=", "repl-backlog-ttl"] {
@@ -278,7 +301,12 @@ async fn doctor_advises_no_grace_for_a_red_lock() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_master_of_a_prefix_with_a_hash_tag_needs_a_grace() {
     let (fixture, cluster) = (&Fixture::local(), Cluster::without_replicas(3, &[]).await);
-    let report = exec(fixture, &cluster.url(), "doctor --prefix {b}:").stdout;
+    let report = exec(
+        fixture,
+        &(cluster.url() + "?failover_grace=off"),
+        "doctor --prefix {b}:",
+    )
+    .stdout;
     assert!(report.contains("?failover_grace="), "{report}");
     let url = &format!("{}?failover_grace=10m", cluster.url());
     exec(fixture, url, "status --prefix {b}: job");

@@ -88,11 +88,6 @@ impl Server {
         .await;
     }
 
-    /// Makes the wall clock of a server from [`Server::start_with_clock`] lead the system clock by `lead`.
-    pub fn set_clock_lead(&self, lead: Duration) {
-        clock::set_offset(self.dir.path(), &format!("{:+}", lead.as_secs_f64()));
-    }
-
     /// Starts a server that no client has used, so that its first locks pause.
     ///
     /// # Panics

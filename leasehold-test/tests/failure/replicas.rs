@@ -200,7 +200,8 @@ async fn a_slow_replica_does_not_block_if_enough_others_acknowledge() {
     both.mutex("x").is_locked().await.unwrap();
     let before = master.calls("wait").await;
     rounds(&connect(&master.url()).await).await;
-    assert_eq!(master.calls("wait").await, before);
+    // By default, only the first acquire of an active client can wait.
+    assert!(master.calls("wait").await <= before + 1);
 }
 
 #[tokio::test]

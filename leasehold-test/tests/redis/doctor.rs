@@ -50,7 +50,7 @@ fn topics(all: &[Examined]) -> Vec<(Severity, Topic)> {
     findings.map(|it| (it.severity, it.topic)).collect()
 }
 
-/// A note that advises the URL with protection, or a setting that goes with it.
+/// A note that says what the protection covers, or advises a setting for it.
 const ADVICE: (Severity, Topic) = (Severity::Note, Topic::Failover);
 
 #[track_caller]
@@ -325,7 +325,7 @@ async fn unreachable_sentinels_and_a_lost_quorum_are_reported() {
     );
     assert_eq!(
         severity(&all, &group.servers[0], Topic::Failover),
-        Some(Severity::Warning)
+        Some(Severity::Note)
     );
     let closed = Port::reserve();
     let one = group.url().replace(

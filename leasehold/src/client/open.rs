@@ -9,6 +9,7 @@ use super::{Client, ClientBuilder};
 use crate::engine::{self, Engine, EngineConfig, Subscriptions};
 use crate::error::{Error, Result};
 use crate::model::ClientId;
+use crate::model::roster::Evidence;
 use crate::store::closable::Closable;
 use crate::store::local::LocalStore;
 use crate::store::memory::{Memory, MemoryStore};
@@ -182,6 +183,11 @@ impl ClientBuilder {
                 prefix: self.prefix.clone(),
                 connection_name: self.connection_name(),
                 key_tracking: self.key_tracking,
+                replicas: self.replica_count(),
+                evidence: match self.longest_lease() {
+                    Some(_) => Evidence::Grace,
+                    None => Evidence::Dial,
+                },
             }),
             failover_grace: self.longest_lease().map(|longest_lease| GraceSettings {
                 longest_lease,

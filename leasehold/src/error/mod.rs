@@ -8,19 +8,15 @@ mod timeout;
 mod unavailable;
 
 use std::fmt;
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
-
-use futures_util::FutureExt;
-use futures_util::future::select_all;
 
 pub use config::ConfigError;
 pub use loss::{Loss, LostError};
 pub use quorum::{Answer, QuorumError};
 pub use refusal::Refusal;
 pub use timeout::TimeoutError;
-pub(crate) use unavailable::{EarlyEnd, PauseKind};
+pub(crate) use unavailable::{EarlyEnd, PauseKind, never};
 pub use unavailable::{Pause, UnavailableKind};
 
 /// The most bytes of a reply that an error quotes.
@@ -221,23 +217,10 @@ impl Error {
         }
     }
 
-    /// Returns a future that completes once a grace that has caused this error is known to end
+    /// Returns a future that completes once a pause that has caused this error is known to end
     /// earlier than reported. It never completes for any other error.
     pub(crate) fn grace_ends_early(&self) -> EarlyEnd {
-        let early_end = |error: &Self| error.as_pause().map(Pause::early_end);
-        let ends = match self {
-            Self::NoQuorum(QuorumError { answers, .. }) => {
-                Vec::from_iter(answers.iter().filter_map(|answer| match answer {
-                    Answer::Failed(error) => early_end(error),
-                    _ => None,
-                }))
-            }
-            other => Vec::from_iter(early_end(other)),
-        };
-        if ends.is_empty() {
-            return Box::pin(pending());
-        }
-        Box::pin(select_all(ends).map(drop))
+        self.as_pause().map_or_else(never, Pause::early_end)
     }
 
     pub(crate) fn pause_kind(&self) -> Option<PauseKind> {
@@ -308,9 +291,7 @@ impl Error {
     /// Creates the [`Error::Unavailable`] of a [pause](UnavailableKind::Pause).
     #[must_use]
     pub fn pause(remaining: Duration) -> Self {
-        Self::in_grace("the master", "no cause given", remaining, || {
-            Box::pin(pending())
-        })
+        Self::in_grace("the master", "no cause given", remaining)
     }
 
     /// Creates an [`Error::Timeout`] that names no server.
@@ -350,17 +331,12 @@ impl Error {
         }
     }
 
-    pub(crate) fn in_grace(
-        server: &str,
-        cause: &str,
-        remaining: Duration,
-        early_end: impl Fn() -> EarlyEnd + Send + Sync + 'static,
-    ) -> Self {
+    pub(crate) fn in_grace(server: &str, cause: &str, remaining: Duration) -> Self {
         let message = format!(
             "{server} is in its failover grace ({cause}), and grants no lock for another \
              {remaining:.1?}"
         );
-        Self::paused(message, PauseKind::Grace, remaining, early_end)
+        Self::paused(message, PauseKind::Grace, remaining, never)
     }
 
     /// Creates the error of a master that grants no lock for the `remaining` time, or until `early_end`.

@@ -78,8 +78,13 @@ impl<F: Fn() -> EarlyEnd + Send + Sync> PauseState for (PauseKind, Duration, F) 
     }
 }
 
-/// Completes once a failover grace is known to end earlier than an error has reported.
+/// Completes once a pause is known to end earlier than an error has reported.
 pub(crate) type EarlyEnd = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
+
+/// Returns the early end of a pause that has none.
+pub(crate) fn never() -> EarlyEnd {
+    Box::pin(std::future::pending())
+}
 
 impl Pause {
     pub(super) fn new(

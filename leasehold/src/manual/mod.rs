@@ -107,10 +107,6 @@ pub mod observing {}
 pub mod operations {}
 
 #[doc = include_str!("rustdoc_links.txt")]
-#[doc = include_str!("planned_failovers.md")]
-pub mod planned_failovers {}
-
-#[doc = include_str!("rustdoc_links.txt")]
 #[doc = include_str!("recipes.md")]
 pub mod recipes {}
 

@@ -5,7 +5,7 @@ use super::grace::SLACK;
 use crate::error::{Error, Result};
 
 /// With two witnesses, no era could start after one of them has failed together with the master.
-const MIN_WITNESSES: usize = 3;
+pub(crate) const MIN_WITNESSES: usize = 3;
 
 /// The server at the other end of a connection.
 #[derive(Clone, Copy, Debug)]

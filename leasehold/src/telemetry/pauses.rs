@@ -17,7 +17,7 @@ pub(crate) fn pause_started(
     let (server, awaited, longest_ms) = (server.to_owned(), awaited.to_owned(), millis(remaining));
     emit(move || {
         let message =
-            format!("new locks pause for up to {remaining:.1?} while holders restore theirs");
+            format!("new locks pause for up to {remaining:.1?}, so that held ones stay exclusive");
         if is_incident {
             tracing::warn!(
                 target: CONFIG_TARGET, event = "pause_started", server, cause, longest_ms, awaited, "{message}"

@@ -65,7 +65,10 @@ pub(super) async fn doctor(store: &StoreConfig, as_json: bool) -> Result<Exit, C
 }
 
 fn advises_grace(finding: &Finding) -> bool {
-    matches!(finding.code, "protected_url" | "backlog_ttl")
+    matches!(
+        finding.code,
+        "default_coverage" | "protected_url" | "backlog_ttl"
+    )
 }
 
 /// Checks whether the servers make a RedLock that tolerates the failure of one.

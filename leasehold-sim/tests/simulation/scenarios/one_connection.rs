@@ -41,7 +41,11 @@ async fn run(case: Case, servers: &Deployment) {
     follow(copy, master).await;
     servers.settle().await;
     wire::route(PORT, master.port);
-    let builder = Client::builder().ttl(TTL).prefix("lock:");
+    let mut builder = Client::builder().ttl(TTL).prefix("lock:");
+    if case.fault == Fault::OldMaster {
+        // By default, the client would follow the address to the promoted copy.
+        builder = builder.failover_grace_off();
+    }
     let app = App::connect(builder, &format!("redis://127.0.0.1:{PORT}")).await;
     let leader = app
         .client

@@ -126,10 +126,8 @@ async fn has_two_holders(topology: Topology, fault: Fault, builder: ClientBuilde
 fn assert_replicas_prevent_two_holders(topology: Topology) {
     simulate(async move {
         for fault in [Fault::Hang, Fault::CutOff] {
-            let (without, with) = (
-                Client::builder().failover_grace_off(),
-                Client::builder().replicas(1),
-            );
+            let without = Client::builder().failover_grace_off();
+            let with = without.clone().replicas(1);
             assert!(has_two_holders(topology, fault, without).await, "{fault:?}");
             assert!(!has_two_holders(topology, fault, with).await, "{fault:?}");
         }

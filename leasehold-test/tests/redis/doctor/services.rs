@@ -81,7 +81,8 @@ async fn without_role_and_config_the_replicas_are_read_from_info() {
     });
     let all = examine(&front.await.url()).await;
     assert!(all[1].name.ends_with(&replica.port().to_string()));
-    let finding = only(&all, Topic::Failover);
+    let mut findings = all[0].findings.iter();
+    let finding = findings.find(|it| it.code == "no_write_limit").unwrap();
     assert_eq!(finding.severity, Severity::Warning);
     assert_fix(
         finding,

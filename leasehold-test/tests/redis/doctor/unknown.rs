@@ -60,7 +60,7 @@ async fn each_omitted_value_is_reported_as_unknown() {
         let mut expected = vec![(Severity::Note, Topic::Unseen)];
         // The server may then lose its locks in a restart.
         if value.starts_with("append") {
-            expected.extend([super::ADVICE; 2]);
+            expected.push(super::ADVICE);
         }
         assert_eq!(topics(&all), expected, "{value}");
         assert_unknown(&all, value);
@@ -71,11 +71,7 @@ async fn each_omitted_value_is_reported_as_unknown() {
 async fn persistence_is_read_from_the_setting_if_info_omits_it() {
     let info = info_without(&["aof_enabled"]);
     let all = examine_with(&Server::start().await, info.clone(), None, &[]).await;
-    let expected = [
-        (Severity::Warning, Topic::Persistence),
-        super::ADVICE,
-        super::ADVICE,
-    ];
+    let expected = [(Severity::Warning, Topic::Persistence), super::ADVICE];
     assert_eq!(topics(&all), expected);
     let all = examine_with(&Server::start_with(&DURABLE).await, info, None, &[]).await;
     assert_eq!(topics(&all), []);
@@ -127,7 +123,8 @@ async fn the_replicas_of_dragonfly_are_read_from_role() {
         ));
         let all = examine_with(&server, info, Some(role), &[]).await;
         assert_eq!(all.len(), 2, "{all:#?}");
-        assert!(only(&all, Topic::Failover).seen.contains("has 1 replica,"));
+        let mut findings = all[0].findings.iter();
+        assert!(findings.any(|it| it.seen.contains("has 1 replica,")));
         assert!(only(&all, Topic::Replicas).seen.contains("full_sync"));
         assert_unknown(&all, "replication lag");
     }

@@ -227,20 +227,3 @@ async fn a_red_lock_counts_a_server_in_its_grace_as_unavailable() {
     assert!(matches!(error, Error::NoQuorum(_)), "{error}");
     assert!(error.grace_remaining() > Some(LONG / 2), "{error}");
 }
-
-#[tokio::test]
-async fn a_blocked_thread_notices_a_backdated_marker() {
-    let server = Server::start().await;
-    let url = server.url();
-    let (told, was_told) = tokio::sync::oneshot::channel();
-    let thread = tokio::task::spawn_blocking(move || {
-        let builder = leasehold::blocking::Client::builder().ttl(LONG);
-        let client = builder.failover_grace(LONG).connect(&url).unwrap();
-        let mutex = client.mutex("x");
-        told.send(in_grace(mutex.try_lock())).unwrap();
-        mutex.try_lock_for(LONG).unwrap().is_some()
-    });
-    step("the refusal", was_told).await.unwrap();
-    add_age(&server, MARKER, GRACE).await;
-    assert!(step("the acquire", thread).await.unwrap());
-}

@@ -115,7 +115,11 @@ fn find<'a>(reports: &'a [Examined], text: &str) -> Option<&'a Finding> {
 }
 
 async fn advised_url(url: &str) -> Option<String> {
-    let reports = Client::builder().examine(url).await.unwrap();
+    let mut builder = Client::builder();
+    if !url.contains("failover_grace") {
+        builder = builder.failover_grace(Duration::from_secs(30));
+    }
+    let reports = builder.examine(url).await.unwrap();
     let start = "the URL with protection is ";
     find(&reports, start).map(|finding| finding.seen.replace(start, "").replace('\'', ""))
 }
@@ -150,7 +154,7 @@ async fn the_advised_url_has_no_password_and_keeps_longer_settings() {
 async fn the_advised_url_lists_every_sentinel_and_outlasts_a_restart_in_place() {
     let group = Group::start_with(&[], &[("down-after-milliseconds", "9000")]).await;
     let first = format!(
-        "redis-sentinel://127.0.0.1:{}/locks",
+        "redis-sentinel://127.0.0.1:{}/locks?failover_grace=off",
         group.sentinels[0].port()
     );
     let advised = advised_url(&first).await.unwrap();

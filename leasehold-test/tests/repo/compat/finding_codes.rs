@@ -6,6 +6,7 @@ use std::process::Command;
 const CODES: &str = "
     active_active asynchronous_replication atomicity_unchecked attached_tools backlog_ttl
     batch_rejected chained_replicas clock_skew cluster_node_as_server connection_usage
+    default_coverage
     eviction_policy failover_time grace_coverage grace_not_set granted_twice last_writer_wins
     locking_failed memory_usage missing_commands missing_node missing_permissions missing_run_id
     no_master no_notification no_replica no_sentinel_quorum no_sharded_pubsub no_spare_replica

@@ -10,7 +10,6 @@ use super::exit::Awaited;
 use super::reaper::InFlightGuard;
 use super::shared::Shared;
 use crate::model::Timestamp;
-use crate::model::roster::READING_INTERVAL;
 
 /// Dropping it before [`Departure::run`] has finished moves the work to the renewal thread.
 pub(crate) struct Departure(Option<(Arc<Shared>, InFlightGuard)>);
@@ -53,7 +52,6 @@ impl Drop for Departure {
 /// Waits briefly, and not beyond `deadline`, because the entries lapse anyway.
 pub(crate) async fn depart(shared: &Shared, deadline: Timestamp) {
     if let Some(grace) = shared.store.grace() {
-        let soon = shared.clock.now().after(READING_INTERVAL);
-        grace.depart(deadline.min(soon)).await;
+        grace.depart(deadline).await;
     }
 }

@@ -113,6 +113,10 @@ impl Member {
         Some(&self.latest.as_ref()?.reading)
     }
 
+    pub(crate) fn longest_lease(&self) -> Duration {
+        self.longest_lease
+    }
+
     /// Records that a request asks for a `lease`. Returns `true` if that makes a reading due.
     pub(crate) fn on_request(&mut self, lease: Duration, now: Timestamp) -> bool {
         self.used_at = now;
@@ -197,6 +201,21 @@ impl Member {
             }),
             has_reconnected: self.has_reconnected,
         }
+    }
+
+    /// Records that the latest question also deletes the entry, so that no grant counts until the next reading.
+    pub(crate) fn on_leaving(&mut self) {
+        self.is_outdated = true;
+    }
+
+    /// Returns `true` if a reading may have written an entry.
+    pub(crate) fn has_asked(&self) -> bool {
+        self.asked_at.is_some()
+    }
+
+    /// Returns `true` if a request has followed the latest question.
+    pub(crate) fn is_used_again(&self) -> bool {
+        Some(self.used_at) >= self.asked_at
     }
 
     /// Applies the `reading` that answers a `question` from `sent_at`.

@@ -4,11 +4,13 @@
 //! locks, and *opens* once its floor has passed and no client blocks it. A client takes a *reading*
 //! of the roster every second, and *checks* its holds when a reading shows a reason.
 //!
-//! [`Member`] is one client's side of that, without I/O. The server's side is `roster.lua`.
+//! [`Member`] is one client's side of that, without I/O, and [`Standing`] adds the rules for replicas.
+//! The server's side is `roster.lua`.
 //! `docs/design/roster.md` has the reasons for each rule.
 
 mod member;
 mod reading;
+mod standing;
 
 use std::time::Duration;
 
@@ -16,6 +18,7 @@ pub(crate) use member::{Grant, LossVerdict, Member, Verdict};
 pub(crate) use reading::{
     Cause, Checked, EraId, Evictions, Lease, Question, Reading, Restore, Trailer,
 };
+pub(crate) use standing::{Evidence, Replicas, Standing};
 
 /// The time between two readings of an active client.
 pub(crate) const READING_INTERVAL: Duration = Duration::from_secs(1);

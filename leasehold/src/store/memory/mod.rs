@@ -322,12 +322,11 @@ impl MemoryStore {
             let message = format!(
                 "the in-memory store has lost its data, and grants no lock for another {remaining:.1?}"
             );
-            let never = || Box::pin(std::future::pending()) as _;
             return Err(Error::paused(
                 message,
                 PauseKind::Restoring,
                 remaining,
-                never,
+                crate::error::never,
             ));
         }
         Ok(failures.deliver_reply())

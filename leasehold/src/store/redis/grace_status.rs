@@ -50,23 +50,29 @@ impl GraceStatus<'_> {
 
     fn rosters(self) -> Vec<Arc<Roster>> {
         let store = self.0.get().ok();
-        let sessions = store.and_then(|store| Some(store.discovery.get()?.open_sessions()));
-        sessions
-            .into_iter()
-            .flatten()
-            .filter_map(|it| it.roster.clone())
-            .collect()
+        store
+            .and_then(|store| Some(store.discovery.get()?.rosters()))
+            .unwrap_or_default()
     }
 
-    /// Returns `true` if the client may have an entry in the roster of a connected master.
+    /// Returns `true` if the client may have an entry in the roster of a master.
     pub(crate) fn is_active(self) -> bool {
         self.rosters().iter().any(|roster| roster.is_active())
     }
 
     /// Deletes those entries.
     pub(crate) async fn depart(self, deadline: Timestamp) {
-        let rosters = self.rosters();
-        join_all(rosters.iter().map(|it| it.depart(deadline)).collect()).await;
+        // A cluster can replace a master meanwhile, whose successor then has the entry.
+        let mut departed = vec![];
+        loop {
+            let mut rosters = self.rosters();
+            rosters.retain(|it| !departed.iter().any(|other| Arc::ptr_eq(it, other)));
+            if rosters.is_empty() {
+                return;
+            }
+            join_all(rosters.iter().map(|it| it.depart(deadline)).collect()).await;
+            departed.extend(rosters);
+        }
     }
 
     /// Returns `true` if `client` has an entry in the roster of the master of `name`.

@@ -1,7 +1,6 @@
 //! Clients with a failover grace.
 
 mod conversions;
-mod early_end;
 mod eras;
 mod exclusion;
 mod fencing;

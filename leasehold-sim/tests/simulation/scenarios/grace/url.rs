@@ -3,7 +3,7 @@
 use leasehold_sim::sim::time::{now, sleep};
 use leasehold_sim::{Client, Error, StoreUrl};
 
-use super::shard_of_lock;
+use super::{builder, shard_of_lock};
 use crate::scenarios::support::{App, millis, secs};
 use crate::world::deployment::{Deployment, Topology, follow};
 use crate::world::environment::restart_empty;
@@ -28,7 +28,7 @@ async fn follow_the_steps(servers: &Deployment) -> String {
         let url = findings.find_map(|it| it.seen.strip_prefix("the URL with protection is "));
         url.unwrap().to_owned()
     };
-    let url = advised_url(&servers.urls()[0]).await;
+    let url = advised_url(&format!("{}?failover_grace=30s", servers.urls()[0])).await;
     assert_eq!(advised_url(&url).await, url);
     let grace = url.parse::<StoreUrl>().unwrap().failover_grace();
     sleep(grace.unwrap() + GRACE_SLACK).await;
@@ -243,7 +243,7 @@ fn the_advised_backlog_keeps_a_master_from_changing_its_id_after_a_replica_has_l
                 Server::start("repl-backlog-ttl 60").await,
                 Server::start("").await,
             );
-            let reports = Client::builder().examine(&master.url()).await.unwrap();
+            let reports = builder(secs(30)).examine(&master.url()).await.unwrap();
             let mut findings = reports.iter().flat_map(|report| &report.findings);
             let advice = findings.find(|it| it.seen.starts_with("repl-backlog-ttl"));
             let command = advice.unwrap().cure.as_ref().unwrap().split(',').next();

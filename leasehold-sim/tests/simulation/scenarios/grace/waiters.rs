@@ -11,13 +11,13 @@ use crate::scenarios::support::{App, millis, secs};
 use crate::world::runner::simulate;
 use crate::world::server::Server;
 
-pub(super) const TTL: Duration = secs(6);
+const TTL: Duration = secs(6);
 /// Much shorter than the grace.
 const OUTAGE: Duration = millis(500);
 const CALLERS: u32 = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Kind {
+enum Kind {
     Mutex,
     Owned,
     Fair,
@@ -34,7 +34,7 @@ pub(super) enum Kind {
 }
 
 /// The kinds whose wait can have a limit.
-pub(super) const LIMITED: [Kind; 10] = [
+const LIMITED: [Kind; 10] = [
     Kind::Mutex,
     Kind::Owned,
     Kind::Fair,
@@ -46,17 +46,17 @@ pub(super) const LIMITED: [Kind; 10] = [
     Kind::Multi,
     Kind::RedLock,
 ];
-pub(super) const UNLIMITED: [Kind; 3] = [Kind::Computation, Kind::ElectionLoop, Kind::JobLoop];
+const UNLIMITED: [Kind; 3] = [Kind::Computation, Kind::ElectionLoop, Kind::JobLoop];
 
 /// Three servers and a client of each. Only a RedLock uses more than the first.
-pub(super) struct Fixture {
-    pub(super) servers: Vec<Server>,
+struct Fixture {
+    servers: Vec<Server>,
     clients: Vec<Client>,
 }
 
 impl Fixture {
     /// Connects to servers that no client has used, which starts their graces.
-    pub(super) async fn start() -> Self {
+    async fn start() -> Self {
         let servers = join_all([""; 3].map(Server::start)).await;
         // Until then, they do not count toward the quorum of a RedLock.
         sleep(TTL + secs(2)).await;
@@ -76,12 +76,7 @@ impl Fixture {
     }
 
     /// Acquires a lock within `limit`, and holds it for `work`. Returns `false` if it was busy.
-    pub(super) async fn call(
-        &self,
-        kind: Kind,
-        limit: Option<Duration>,
-        work: Duration,
-    ) -> Result<bool> {
+    async fn call(&self, kind: Kind, limit: Option<Duration>, work: Duration) -> Result<bool> {
         macro_rules! hold {
             ($lock:expr) => {
                 hold!($lock, lock, try_lock_for)
@@ -132,7 +127,7 @@ impl Fixture {
     }
 
     /// Lets several callers wait for each kind of lock, and checks when they get it.
-    pub(super) async fn assert_served_after_the_grace(&self, kinds: &[Kind]) {
+    async fn assert_served_after_the_grace(&self, kinds: &[Kind]) {
         let wait = async |(&kind, caller): (&Kind, u32)| {
             sleep(millis(100) * caller).await;
             let result = timeout(TTL * 4, self.call(kind, None, millis(1))).await;
@@ -145,7 +140,7 @@ impl Fixture {
     }
 
     /// Lets several callers wait for each kind of lock until a limit that is within the grace.
-    pub(super) async fn assert_refused_at_the_limit(&self, kinds: &[Kind], limit: Duration) {
+    async fn assert_refused_at_the_limit(&self, kinds: &[Kind], limit: Duration) {
         let wait = async |(&kind, caller): (&Kind, u32)| {
             // A later caller reaches its limit first, while it is not the head of the local queue.
             sleep(millis(100) * caller).await;
@@ -192,7 +187,7 @@ impl Fixture {
     }
 }
 
-pub(super) fn callers(kinds: &[Kind]) -> impl Iterator<Item = (&Kind, u32)> {
+fn callers(kinds: &[Kind]) -> impl Iterator<Item = (&Kind, u32)> {
     kinds
         .iter()
         .flat_map(|kind| (0..CALLERS).map(move |caller| (kind, caller)))
@@ -259,5 +254,33 @@ fn a_limited_wait_does_not_report_a_lock_that_was_busy_before_the_grace() {
         });
         let reported = result.unwrap_err().grace_remaining().unwrap() + now();
         assert!(reported.abs_diff(grace_end(server, TTL).await) < millis(5));
+    });
+}
+
+#[test]
+fn callers_send_no_request_while_a_grace_runs_its_course() {
+    simulate(async {
+        let fixture = Fixture::start().await;
+        let scripts = async || {
+            let stats = fixture.servers[0]
+                .info("commandstats", "cmdstat_evalsha")
+                .await;
+            stats
+                .split(['=', ','])
+                .nth(1)
+                .unwrap()
+                .parse::<u32>()
+                .unwrap()
+        };
+        let count = async {
+            sleep(millis(500)).await;
+            let before = scripts().await;
+            sleep(secs(7)).await;
+            scripts().await - before
+        };
+        let kinds = [&LIMITED[..], &UNLIMITED].concat();
+        let ((), count) = tokio::join!(fixture.assert_served_after_the_grace(&kinds), count);
+        // The supervisor reads the era once per second, and the roster until the client is idle.
+        assert!((7..=7 + 4).contains(&count), "{count}");
     });
 }

@@ -222,6 +222,13 @@ impl Endpoint {
         }
     }
 
+    /// Like [`Self::with_own_history`], but the connection needs an answer from the name servers.
+    pub(crate) fn without_history(&self) -> Self {
+        let endpoint = self.with_own_history();
+        endpoint.set_last_address(None);
+        endpoint
+    }
+
     /// Takes over what `other`, from [`Self::with_own_history`], has learned.
     pub(crate) fn adopt_history(&self, other: &Self) {
         let history = std::mem::take(&mut *other.history.lock());

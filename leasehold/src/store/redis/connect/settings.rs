@@ -8,6 +8,7 @@ use tokio::runtime::Handle;
 use super::size_warnings::SizeWarnings;
 use crate::model::ClientId;
 use crate::model::grace::marker_key;
+use crate::model::roster::Evidence;
 use crate::store::SharedClientInfo;
 use crate::store::credentials::Login;
 use crate::store::redis::io::alarm::CloseSignal;
@@ -117,4 +118,6 @@ pub(crate) struct RosterSettings {
     /// The name of the client's connections while it is idle.
     pub(crate) connection_name: String,
     pub(crate) key_tracking: bool,
+    pub(crate) evidence: Evidence,
+    pub(crate) replicas: u32,
 }

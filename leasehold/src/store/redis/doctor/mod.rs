@@ -5,6 +5,7 @@
 //! The engine's live check then tests whether locks work through a client.
 
 mod acl;
+mod coverage;
 mod exclusion;
 mod format;
 mod grace;
@@ -38,6 +39,7 @@ use crate::store::redis::io::codec::Pushes;
 use crate::store::url::StoreUrl;
 
 use acl::{Access, AclProbe};
+use coverage::Coverage;
 use format::{pluralize, unseen};
 use grace::Protection;
 use probe::{Role, ServerInfo, most_relevant_error};
@@ -143,11 +145,16 @@ impl Doctor {
         let reports = summary.into_iter().chain(diagnosis.reports(discovery));
         let mut reports: Vec<_> = reports.collect();
         let mut detections = diagnosis.probed.iter().filter_map(|it| it.detection);
+        let nodes = Vec::from_iter(diagnosis.infos());
+        let mut default = None;
         if self.restores_locks && detections.all(|it| it == Detection::Everything) {
             roster::adapt_findings(&mut reports);
+            default = self.default_coverage(&nodes, complete_url.as_ref());
         }
-        grace::adapt_findings(&mut reports, self.protection);
-        let nodes = Vec::from_iter(diagnosis.infos());
+        match default {
+            Some(default) => default.adapt_findings(&mut reports),
+            None => grace::adapt_findings(&mut reports, self.protection),
+        }
         let timeout = sentinel_timeout.or_else(|| FailureTimeout::of_cluster(&nodes));
         let timeout = timeout.as_ref();
         let deployment = complete_url.map(|url| Deployment {
@@ -157,7 +164,7 @@ impl Doctor {
             nodes: &nodes,
             timeout,
         });
-        let advice = deployment.map(|it| it.findings(self.protection, &reports));
+        let advice = deployment.map(|it| it.findings(self.protection, default, &reports));
         if let Some(first) = reports.first_mut() {
             first.extend(self.skips_tls_verification.then(unverified_tls));
             first.extend(grace::missing_run_id(self.protection, &nodes));
@@ -165,6 +172,20 @@ impl Doctor {
             first.extend(advice.into_iter().flatten());
         }
         Ok(reports)
+    }
+
+    /// Returns `None` for a client with a failover grace.
+    fn default_coverage(
+        &self,
+        nodes: &[&ServerInfo],
+        complete_url: Option<&StoreUrl>,
+    ) -> Option<Coverage> {
+        let sentinels = match &*self.servers {
+            Servers::Sentinel(_) if complete_url != Some(&self.url) => Some(0),
+            Servers::Sentinel(group) => Some(group.sentinels.len()),
+            Servers::Listed(_) | Servers::Cluster(_) => None,
+        };
+        (!self.protection.has_grace()).then(|| Coverage::new(sentinels, nodes))
     }
 }
 

@@ -1,7 +1,8 @@
-//! Works out the URL that protects a deployment against failovers, and what that costs.
+//! Works out the URL with a failover grace for a deployment, and what that costs.
 
 use std::time::Duration;
 
+use super::coverage::Coverage;
 use super::format::settings_fix;
 use super::grace::Protection;
 use super::nodes::Shard;
@@ -84,7 +85,13 @@ pub(super) struct Deployment<'a> {
 
 impl Deployment<'_> {
     /// Returns the advice that follows the other `reports`.
-    pub(super) fn findings(&self, client: Protection, reports: &[Examined]) -> Vec<Finding> {
+    /// `default` is set if the default protection applies in full.
+    pub(super) fn findings(
+        &self,
+        client: Protection,
+        default: Option<Coverage>,
+        reports: &[Examined],
+    ) -> Vec<Finding> {
         let supports = || self.masters.iter().map(|(_, support)| support);
         let has = |topic| {
             reports
@@ -99,6 +106,11 @@ impl Deployment<'_> {
         // One server that keeps every write needs no protection, unless it hides that.
         let is_useful = has(Topic::Failover) || may_lose_locks || client.has_grace() || is_in_use;
         let works = !self.masters.is_empty() && supports().all(|it| it.works) && !has(Topic::Role);
+        if let Some(default) = default.filter(|_| is_useful && !is_in_use) {
+            let masters = Vec::from_iter(self.masters.iter().map(|(master, _)| *master));
+            let lacks_wait = works && !supports().any(|it| it.has_wait);
+            return vec![default.finding(client, &masters, self.timeout, (works, lacks_wait))];
+        }
         if !is_useful || !works {
             return vec![];
         }
@@ -177,13 +189,6 @@ impl Deployment<'_> {
             ),
             format!("a lease above {}s is an error", grace.as_secs()),
         ];
-        let has_replica = |master: &ServerInfo| master.replica_entries().next().is_some();
-        if self.masters.iter().all(|(master, _)| has_replica(master)) {
-            let script = "if you run these servers yourself, contrib/planned-failover.sh in \
-                          Leasehold's repository shortens a planned failover's pause to a few \
-                          seconds, in which it pauses all writes";
-            parts.push(script.to_owned());
-        }
         if is_three_nodes {
             let replicas = "each acquire and renewal waits for a replica, and an outage lasts \
                             until one has resynchronized";

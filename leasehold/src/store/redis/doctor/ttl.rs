@@ -89,6 +89,11 @@ impl<'a> FailureTimeout<'a> {
         self.detector.failover_secs(self.millis)
     }
 
+    /// Returns the least TTL for the CLI, without a failover grace.
+    pub(super) fn least_ttl_by_default(&self) -> Duration {
+        Duration::from_secs(least_ttl_secs(self.failover_secs(), COMMAND_SECS))
+    }
+
     /// Returns the least TTL for the CLI, with a failover grace.
     pub(super) fn least_ttl(&self) -> Duration {
         let outage = match self.detector {

@@ -5,7 +5,6 @@
 //! Only such a reading makes a reply count. What the client remembers of a grace merely saves
 //! requests that could not count.
 
-mod early_end;
 pub(super) mod marker;
 mod report;
 mod shard_size;
@@ -16,7 +15,6 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
-use self::early_end::LatestGrace;
 use self::marker::{Era, QueryArgs, Reply, Scope};
 use super::connect::identity::Identity;
 use super::connect::settings::GraceSettings;
@@ -48,8 +46,6 @@ pub(crate) struct FailoverGrace {
     state: Mutex<State>,
     /// Notified when a reading finds a new grace, or too few replicas.
     pause_found: Notify,
-    /// Changes only while `state` is locked, so that it has a grace whenever `state` has one.
-    latest: LatestGrace,
 }
 
 #[derive(Default)]
@@ -99,7 +95,6 @@ impl FailoverGrace {
             sentinels,
             state: Mutex::default(),
             pause_found: Notify::new(),
-            latest: LatestGrace::default(),
         })
     }
 
@@ -125,15 +120,8 @@ impl FailoverGrace {
         };
         match end.since(Clock::Boot.now()) {
             Duration::ZERO => Ok(()),
-            remaining => Err(self.latest.error(server, era, remaining)),
+            remaining => Err(Error::in_grace(server, era.cause, remaining)),
         }
-    }
-
-    /// Forgets the grace of a master that serves no lock any longer, and wakes its callers.
-    pub(crate) fn forget(&self) {
-        let mut state = self.state.lock();
-        state.current = None;
-        self.latest.set(None);
     }
 
     /// Checks that a reply on `session` counts for `claim`. `trailer` is the reply to the query that
@@ -169,7 +157,7 @@ impl FailoverGrace {
         Err(match (remaining, reading.era) {
             (Some(Duration::ZERO), _) => return Ok(()),
             (Some(remaining), Some(era)) => match claim {
-                Claim::NewHold => self.latest.error(server, era, remaining),
+                Claim::NewHold => Error::in_grace(server, era.cause, remaining),
                 Claim::Renewal => Error::unavailable(format!(
                     "{server} has begun a failover grace ({}), and renewals succeed again in \
                      {remaining:.1?}",
@@ -367,7 +355,6 @@ impl FailoverGrace {
             (era, executed_at.after(remaining))
         });
         let previous = std::mem::replace(&mut state.current, grace);
-        self.latest.set(grace);
         drop(state);
         if grace.is_some() && previous.is_none_or(|(previous, _)| previous.start != era.start) {
             telemetry::failover_grace(server, era.cause, remaining);

@@ -818,7 +818,7 @@ impl Request {
             || !connection.is_open()
             || self.claim(&target, checks).is_some()
             || self
-                .new_hold(&target, checks)
+                .grant(&target, checks)
                 .is_some_and(|(roster, reply)| !roster.counts_at_once(reply))
         {
             return Step::Verify(target, checks);

@@ -34,9 +34,9 @@ impl Request {
         Ok(trailer)
     }
 
-    /// Returns the reply if it grants a new hold, which the master's roster must admit.
+    /// Returns the reply if it starts or extends a lease, which the master's roster must admit.
     #[inline(always)]
-    pub(super) fn new_hold<'t>(
+    pub(super) fn grant<'t>(
         &self,
         target: &'t Target,
         checks: ReplyChecks,
@@ -47,7 +47,8 @@ impl Request {
             queued_at: target.queued_at,
             trailer: target.trailer.as_ref().and_then(|replies| replies.first()),
         };
-        (lease.is_new && checks.needs_replication).then_some((roster, reply))
+        let is_relied_on = checks.needs_replication && self.options.claim.is_some();
+        is_relied_on.then_some((roster, reply))
     }
 
     /// Checks that a reply which reports a loss is from a master, and that no restore has followed it.
@@ -98,29 +99,25 @@ impl Request {
             return Ok(());
         };
         let (session, in_flight) = (&target.session, &self.options.in_flight);
-        // A batch that has lost a hold must not wait. Its caller then renews each hold alone.
-        let deadline = if checks.reports_loss {
-            target.queued_at
-        } else {
-            self.options.reply_deadline()
-        };
+        let deadline = self.decision_deadline(target, checks);
         in_flight.sent(session.connection.id);
         let reply = target.trailer.as_ref().and_then(|replies| replies.last());
         let trailer = (reply, target.queued_at);
         let priority = self.follow_up_priority();
-        match grace
+        let confirmed = grace
             .confirm(session, claim, trailer, priority, deadline)
-            .await
-        {
-            Ok(()) => {
-                in_flight.completed(session.connection.id);
-                Ok(())
-            }
-            Err(error) if checks.reports_loss => Err(Error::unavailable_as(
-                UnavailableKind::Keys,
-                error.to_string(),
-            )),
-            Err(error) => Err(error),
+            .await;
+        confirmed.map_err(|error| for_each_hold(error, checks))?;
+        in_flight.completed(session.connection.id);
+        Ok(())
+    }
+
+    /// Returns until when the request may wait to learn whether its reply counts. A batch that has lost a hold must not wait.
+    fn decision_deadline(&self, target: &Target, checks: ReplyChecks) -> Timestamp {
+        if checks.reports_loss {
+            target.queued_at
+        } else {
+            self.options.reply_deadline()
         }
     }
 
@@ -173,10 +170,12 @@ impl Request {
             });
         }
         // This comes last, so that the watchdog gets a new hold right after it.
-        if let Some((roster, reply)) = self.new_hold(&target, checks)
-            && let Err(error) = Box::pin(roster.confirm(session, reply, in_flight, deadline)).await
-        {
-            return Outcome::Unknown(error.with_unknown_outcome());
+        if let Some((roster, reply)) = self.grant(&target, checks) {
+            let deadline = self.decision_deadline(&target, checks);
+            if let Err(error) = Box::pin(roster.confirm(session, reply, in_flight, deadline)).await
+            {
+                return Outcome::Unknown(for_each_hold(error, checks).with_unknown_outcome());
+            }
         }
         in_flight.completed(connection.id);
         Outcome::Done(())
@@ -223,5 +222,14 @@ impl Request {
         let succeeds = target.session.connection.handle.is_acknowledged(early);
         let deadline = self.options.reply_deadline();
         Clock::Boot.timeout_at(deadline, succeeds).await == Some(true)
+    }
+}
+
+/// Makes the caller of a batch that has lost a hold renew each hold alone.
+fn for_each_hold(error: Error, checks: ReplyChecks) -> Error {
+    if checks.reports_loss {
+        Error::unavailable_as(UnavailableKind::Keys, error.to_string())
+    } else {
+        error
     }
 }

@@ -4,6 +4,7 @@
 //! compare their replies with it. The master's supervisor runs [`readings`] and the checks.
 
 mod admin;
+mod failover;
 mod listing;
 mod readings;
 mod report;
@@ -20,7 +21,9 @@ use super::connect::settings::RosterSettings;
 use super::resp::{Commands, Value};
 use super::session::connection::Connection;
 use crate::error::{Error, PauseKind, Result};
-use crate::model::roster::{FLOOR, Grant, Lease, LossVerdict, Member, Verdict, roster_key};
+use crate::model::roster::{
+    FLOOR, Grant, Lease, LossVerdict, Member, Standing, Verdict, roster_key,
+};
 use crate::model::{HoldId, Timestamp};
 use crate::store::{Clock, EventHandler, InFlight};
 use crate::sync::Mutex;
@@ -58,6 +61,7 @@ pub(crate) struct Roster {
 struct State {
     /// `None` while the client is idle.
     member: Option<Member>,
+    standing: Standing,
     main: Option<Weak<dyn Link>>,
     /// The connection of the request that has last needed a reading.
     preferred: Option<Weak<dyn Link>>,
@@ -79,8 +83,11 @@ struct ServerState {
     node: String,
     located_at: Option<Timestamp>,
     trailer: Option<Arc<Commands>>,
+    /// The replication IDs of the master and of its predecessor.
+    history: [String; 2],
     has_scripts: bool,
     lacks_info: bool,
+    lacks_wait: bool,
     is_named: bool,
     listing: listing::Listing,
     /// The server cannot keep a roster, so every reply counts until the next attempt.
@@ -109,12 +116,31 @@ impl State {
             return Verdict::Counts;
         }
         self.member.get_or_insert_with(|| Member::new(now));
-        self.member(now)
-            .map_or(Verdict::Counts, |it| it.judge(grant))
+        let Some(member) = self.member(now) else {
+            return Verdict::Counts;
+        };
+        let verdict = if lease.is_new {
+            member.judge(grant)
+        } else {
+            Verdict::Counts
+        };
+        if verdict != Verdict::Counts {
+            return verdict;
+        }
+        let times = (grant.queued_at, grant.read_at.unwrap_or(now));
+        self.standing.judge(lease, times, now)
+    }
+
+    /// Returns the end of the known pause for a new hold with this `lease`.
+    fn paused_until(&mut self, lease: Duration, now: Timestamp) -> Option<Timestamp> {
+        let of_era = self.member(now)?.paused_until();
+        of_era
+            .max(self.standing.paused_until(lease))
+            .filter(|&end| now < end)
     }
 }
 
-/// A reply that has granted a new hold.
+/// A reply that has started or extended a lease.
 #[derive(Clone, Copy)]
 pub(super) struct GrantReply<'a> {
     pub(super) lease: Lease,
@@ -136,9 +162,12 @@ impl<'a> GrantReply<'a> {
 impl Roster {
     pub(crate) fn new(settings: RosterSettings, events: &Arc<dyn EventHandler>) -> Arc<Self> {
         Arc::new(Self {
+            state: Mutex::new(State {
+                standing: Standing::new(settings.evidence, settings.replicas),
+                ..State::default()
+            }),
             settings,
             events: Arc::clone(events),
-            state: Mutex::default(),
             wanted: Notify::new(),
             changed: watch::Sender::new(()),
         })
@@ -149,7 +178,9 @@ impl Roster {
         let mut state = self.state.lock();
         (state.main, state.preferred) = (Some(downgrade(main)), None);
         (state.server, state.failure) = (ServerState::default(), None);
-        if !main.connection().capabilities.is_cluster_node {
+        let is_cluster_node = main.connection().capabilities.is_cluster_node;
+        state.standing.on_reconnect(is_cluster_node);
+        if !is_cluster_node {
             state
                 .server
                 .set_key(Some(roster_key(&self.settings.prefix)));
@@ -181,11 +212,11 @@ impl Roster {
             state.preferred = Some(downgrade(session));
             self.wanted.notify_one();
         }
-        let Some(member) = state.member(now).filter(|_| lease.is_new) else {
+        if !lease.is_new || state.member(now).is_none() {
             return Ok(None);
-        };
-        match member.paused_until().filter(|&end| now < end) {
-            Some(end) => Err(self.pause_error(&state, end)),
+        }
+        match state.paused_until(lease.length, now) {
+            Some(end) => Err(self.pause_error(&state, session.connection(), lease, end)),
             None => Ok(state.server.trailer.clone()),
         }
     }
@@ -193,7 +224,14 @@ impl Roster {
     /// Returns `true` if `reply` counts without a further reading.
     pub(super) fn counts_at_once(&self, reply: GrantReply<'_>) -> bool {
         let mut state = self.state.lock();
-        state.judge(&reply.grant(), reply.lease, reply.queued_at) == Verdict::Counts
+        // Only the rules for replicas depend on when the reply is read.
+        let has_replicas = state.standing.expected_replicas() > 0;
+        let now = if has_replicas {
+            Clock::Boot.now()
+        } else {
+            reply.queued_at
+        };
+        state.judge(&reply.grant(), reply.lease, now) == Verdict::Counts
     }
 
     /// Checks that a `reply` on `session` counts. `in_flight` belongs to its hold.
@@ -219,7 +257,12 @@ impl Roster {
             match state.judge(&grant, reply.lease, now) {
                 Verdict::Counts => Some(Ok(())),
                 Verdict::Undecided => None,
-                Verdict::Paused(end) => Some(Err(self.pause_error(state, end))),
+                Verdict::Paused(end) => Some(Err(self.pause_error(
+                    state,
+                    session.connection(),
+                    reply.lease,
+                    end,
+                ))),
                 Verdict::Tentative(until) => {
                     in_flight.mark_tentative(until.max(now));
                     let server = &session.connection().server;
@@ -286,7 +329,8 @@ impl Roster {
                 _ = changed.changed() => {}
                 () = connection.handle.driver.stopped() => {}
                 () = Clock::Boot.sleep_until(deadline) => {
-                    return Err(connection.timeout(deadline.since(read_at)));
+                    let cause = self.state.lock().explain_wait(&connection.server);
+                    return Err(cause.unwrap_or_else(|| connection.timeout(deadline.since(read_at))));
                 }
             }
             if !connection.is_open() {
@@ -317,17 +361,26 @@ impl Roster {
 
     /// Returns for how long the master is known to grant no lock.
     pub(super) fn remaining_pause(&self) -> Option<Duration> {
-        let now = Clock::Boot.now();
-        let end = self.state.lock().member(now)?.paused_until()?;
-        (now < end).then(|| end.since(now))
+        let (state, now) = (&mut *self.state.lock(), Clock::Boot.now());
+        let lease = state.member.as_ref()?.longest_lease();
+        Some(state.paused_until(lease, now)?.since(now))
     }
 
-    fn pause_error(self: &Arc<Self>, state: &State, end: Timestamp) -> Error {
+    fn pause_error(
+        self: &Arc<Self>,
+        state: &State,
+        connection: &Connection,
+        lease: Lease,
+        end: Timestamp,
+    ) -> Error {
         let (roster, changed) = (Arc::downgrade(self), self.changed.subscribe());
         let is_over = move || {
-            roster
-                .upgrade()
-                .is_none_or(|it| it.remaining_pause().is_none())
+            roster.upgrade().is_none_or(|it| {
+                it.state
+                    .lock()
+                    .paused_until(lease.length, Clock::Boot.now())
+                    .is_none()
+            })
         };
         let early_end = move || {
             let (mut changed, is_over) = (changed.clone(), is_over.clone());
@@ -340,7 +393,15 @@ impl Roster {
             }) as _
         };
         let remaining = end.since(Clock::Boot.now());
-        let message = state.reports.describe_pause(remaining);
+        let message = if state.standing.paused_until(lease.length) == Some(end) {
+            format!(
+                "a replica of {} does not answer, and may have replaced it; a new client gets no lock for up to \
+                 {remaining:.1?}",
+                connection.server
+            )
+        } else {
+            state.reports.describe_pause(remaining)
+        };
         Error::paused(message, PauseKind::Restoring, remaining, early_end)
     }
 }

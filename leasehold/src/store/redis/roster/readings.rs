@@ -12,7 +12,7 @@ use super::{Link, Roster, State, admin, listing};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::model::roster::{
-    Checked, FLOOR, LAPSE, Member, PAUSE_INTERVAL, Question, READING_INTERVAL, roster_key,
+    Checked, EraId, FLOOR, LAPSE, Member, PAUSE_INTERVAL, Question, READING_INTERVAL, roster_key,
 };
 use crate::store::Clock;
 use crate::store::redis::error::{self, Subject};
@@ -20,6 +20,7 @@ use crate::store::redis::grace::marker::key_in_cluster;
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::resp::{Commands, Value};
 use crate::store::redis::script::{ScriptMode, is_missing};
+use crate::store::redis::session::connection::Connection;
 use crate::store::redis::slots::own_id;
 
 /// For how long a client does without the roster after the server has first refused it.
@@ -28,7 +29,14 @@ const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
 enum Step {
     Idle,
     Sleep(Timestamp),
-    Read(Arc<dyn Link>, Question),
+    Read(Arc<dyn Link>, Question, Action),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Read,
+    /// The script also deletes the entry, unless the master has just lost a replica.
+    Leave,
 }
 
 /// Why a reading has no result.
@@ -71,9 +79,9 @@ impl Roster {
                 Step::Sleep(until) => {
                     Clock::Boot.timeout_at(until, self.wanted.notified()).await;
                 }
-                Step::Read(session, question) => tokio::select! {
+                Step::Read(session, question, action) => tokio::select! {
                     biased;
-                    () = self.read(&*session, &question) => self.changed.send_replace(()),
+                    () = self.read(&*session, &question, action) => self.changed.send_replace(()),
                     // One connection of a master can be silent while the other works.
                     () = self.prefers_other_than(&session) => self.repeat_reading(),
                 },
@@ -87,11 +95,15 @@ impl Roster {
         let session = state
             .session()
             .filter(|_| state.server.off_until.is_none_or(|it| it <= now));
-        let Some(member) = state.member.as_mut().filter(|_| !state.has_departed) else {
+        let Some(member) = &mut state.member else {
             return Step::Idle;
         };
-        if (session.is_none() || state.failure.is_some()) && member.is_obsolete(has_holds, now) {
-            state.member = None;
+        let is_failing = session.is_none() || state.failure.is_some();
+        let is_obsolete = state.has_departed || member.is_obsolete(has_holds, now);
+        if (is_failing && is_obsolete && !state.standing.may_be_awaited(now))
+            || (state.has_departed && !member.has_asked())
+        {
+            state.become_idle();
             return Step::Idle;
         }
         let Some(session) = session else {
@@ -106,16 +118,13 @@ impl Roster {
         if now < due {
             return Step::Sleep(due);
         }
-        if !member.is_idle(has_holds, now) {
-            return Step::Read(session, member.ask(now));
+        let leaves = state.has_departed || member.is_idle(has_holds, now);
+        let question = member.ask(now);
+        if leaves {
+            member.on_leaving();
         }
-        if let Some(farewell) = self.leave(state, &*session) {
-            session
-                .connection()
-                .handle
-                .submit_detached(&farewell, Priority::Urgent);
-        }
-        Step::Idle
+        let action = if leaves { Action::Leave } else { Action::Read };
+        Step::Read(session, question, action)
     }
 
     async fn prefers_other_than(&self, session: &Arc<dyn Link>) {
@@ -143,13 +152,15 @@ impl Roster {
         self.wanted.notify_one();
     }
 
-    async fn read(&self, session: &dyn Link, question: &Question) {
+    async fn read(&self, session: &dyn Link, question: &Question, action: Action) {
         // A reading writes, so a `WAIT` that is repeated after it would require a later offset.
         let limit = Clock::Boot.now().after(FLOOR * 2);
         Clock::Boot.timeout_at(limit, session.waits_settled()).await;
         let sent_at = Clock::Boot.now();
-        let result = match self.send(session, question).await {
-            Err(Failure::Unloaded | Failure::Misplaced) => self.send(session, question).await,
+        let result = match self.send(session, question, action).await {
+            Err(Failure::Unloaded | Failure::Misplaced) => {
+                self.send(session, question, action).await
+            }
             result => result,
         };
         // The reply of a replaced server says nothing about the next one.
@@ -161,51 +172,32 @@ impl Roster {
                 .ok_or_else(|| Failure::Error(lost()))
         });
         match result {
-            Ok(reply) => self.on_reply(session, question, reply, sent_at),
+            Ok(Some(reply)) => {
+                if let Some(replicas) = self.on_reply(session, question, reply, sent_at) {
+                    self.changed.send_replace(());
+                    self.wait_for_replicas(session.connection(), replicas).await;
+                }
+            }
+            Ok(None) => self.on_left(),
             Err(failure) => self.on_failure(session, failure, sent_at),
         }
     }
 
-    async fn send(&self, session: &dyn Link, question: &Question) -> Result<Reply, Failure> {
+    /// Returns `None` if the script has deleted the entry.
+    async fn send(
+        &self,
+        session: &dyn Link,
+        question: &Question,
+        action: Action,
+    ) -> Result<Option<Reply>, Failure> {
         let connection = session.connection();
-        let scripts = connection.capabilities.scripts;
         let key = self.state.lock().server.key.clone();
         let key = match key {
             Some(key) => key,
             None => self.locate(session).await?,
         };
-        let holder = self.events.holder();
-        let owed = holder
-            .map(|it| it.lost_guards_in_use_for())
-            .unwrap_or_default();
         let listed = self.list_clients(session).await;
-        let mut pipeline = Commands::default();
-        {
-            let state = &mut *self.state.lock();
-            if state.has_departed {
-                // The entry would outlive the client.
-                return Err(Failure::Error(Error::unavailable("the client is closed")));
-            }
-            self.set_name(state, true);
-            let server = &mut state.server;
-            if !std::mem::replace(&mut server.has_scripts, true) && scripts == ScriptMode::Hash {
-                pipeline.append(&ROSTER.source().load());
-                pipeline.append(&TRAILER.source().load());
-            }
-            let target = Target {
-                key: &key,
-                scripts,
-                has_info: !server.lacks_info,
-            };
-
-            let client = self.settings.client.to_string();
-            pipeline.append(&target.ask(
-                "read",
-                (&client, &server.node),
-                question,
-                &Extras { owed, listed },
-            ));
-        }
+        let pipeline = self.encode(connection, &key, (question, action), listed);
         let reply = connection.send(&pipeline, Priority::Urgent, Timestamp::NEVER);
         // A new slot can change the key that new clients choose, and causes no redirect.
         let located_at = self.state.lock().server.located_at;
@@ -232,11 +224,60 @@ impl Roster {
                 if class.redirect.is_none() {
                     return Err(Failure::Error(class.error));
                 }
+                // A cluster master that has become a replica redirects too.
+                session.doubt_role();
                 self.state.lock().server.set_key(None);
                 Err(Failure::Misplaced)
             }
-            reply => Reply::parse(&reply).map_err(Failure::Error),
+            Value::Nil if action == Action::Leave => Ok(None),
+            reply => Reply::parse(&reply).map(Some).map_err(Failure::Error),
         }
+    }
+
+    /// Returns the commands of a reading.
+    fn encode(
+        &self,
+        connection: &Connection,
+        key: &str,
+        (question, action): (&Question, Action),
+        listed: Option<(EraId, Vec<String>)>,
+    ) -> Commands {
+        let holder = self.events.holder();
+        let owed = holder
+            .map(|it| it.lost_guards_in_use_for())
+            .unwrap_or_default();
+        let (mut pipeline, scripts) = (Commands::default(), connection.capabilities.scripts);
+        let state = &mut *self.state.lock();
+        self.set_name(state, action == Action::Read);
+        let extras = Extras {
+            owed,
+            listed,
+            replicas: state.standing.expected_replicas(),
+            is_confirmed: state.standing.is_confirmed(Clock::Boot.now()),
+            has_grace: !state.standing.applies(),
+        };
+        let server = &mut state.server;
+        if !std::mem::replace(&mut server.has_scripts, true) && scripts == ScriptMode::Hash {
+            pipeline.append(&ROSTER.source().load());
+            pipeline.append(&TRAILER.source().load());
+        }
+        let target = Target {
+            key,
+            scripts,
+            has_info: !server.lacks_info,
+        };
+
+        let client = self.settings.client.to_string();
+        pipeline.append(&target.ask(
+            match action {
+                Action::Read => "read",
+                Action::Leave => "leave",
+            },
+            (&client, &server.node),
+            question,
+            &extras,
+        ));
+        pipeline
     }
 
     /// Chooses the roster's key from the slots of a cluster node.
@@ -255,7 +296,28 @@ impl Roster {
         key.ok_or(Failure::Misplaced)
     }
 
-    fn on_reply(&self, session: &dyn Link, question: &Question, reply: Reply, sent_at: Timestamp) {
+    fn on_left(&self) {
+        let state = &mut *self.state.lock();
+        state.failure = None;
+        match &mut state.member {
+            Some(member) if member.is_used_again() && !state.has_departed => {
+                member.repeat_reading();
+            }
+            _ => state.become_idle(),
+        }
+    }
+
+    /// Returns the number of replicas that must acknowledge the reading, if any.
+    fn on_reply(
+        &self,
+        session: &dyn Link,
+        question: &Question,
+        mut reply: Reply,
+        sent_at: Timestamp,
+    ) -> Option<u32> {
+        reply
+            .awaited
+            .retain(|it| *it != self.settings.client.to_string());
         if let Some(holder) = self.events.holder().filter(|_| !reply.unlocked.is_empty()) {
             holder.on_force_unlock(&reply.unlocked);
         }
@@ -271,6 +333,7 @@ impl Roster {
         }
         let server = &mut state.server;
         server.lacks_info = !reply.has_info;
+        server.history.clone_from(&reply.history);
         let has_new_listing = listing::on_reading(&mut server.listing, connection, &reply);
         if let Some(key) = &server.key {
             let scripts = connection.capabilities.scripts;
@@ -281,12 +344,15 @@ impl Roster {
             };
             server.trailer = Some(Arc::new(target.trailer(reply.reading.evictions.is_some())));
         }
-        if let Some(member) = &mut state.member {
-            member.on_reading(question, reply.reading, sent_at, Clock::Boot.now());
-            if has_new_listing {
-                member.repeat_reading();
-            }
+        let (member, now) = (state.member.as_mut()?, Clock::Boot.now());
+        member.on_reading(question, reply.reading, sent_at, now);
+        if has_new_listing {
+            member.repeat_reading();
         }
+        let (standing, lease) = (&mut state.standing, question.longest_lease);
+        let replicas = standing.on_reading(reply.replicas, lease, (sent_at, now));
+        state.report_admission(&connection.server, lease, now);
+        replicas
     }
 
     fn on_failure(&self, session: &dyn Link, failure: Failure, sent_at: Timestamp) {
@@ -361,51 +427,5 @@ impl Roster {
             .as_ref()
             .zip(session)
             .is_some_and(|(main, session)| main.ptr_eq(session))
-    }
-
-    /// Makes the client idle. Returns the commands that delete its entry, if it may have one.
-    fn leave(&self, state: &mut State, session: &dyn Link) -> Option<Commands> {
-        let question = state.member.take()?.ask(Clock::Boot.now());
-        self.set_name(state, false);
-        let server = &state.server;
-        let scripts = session.connection().capabilities.scripts;
-        let target = Target {
-            key: server.key.as_deref()?,
-            scripts,
-            has_info: !server.lacks_info,
-        };
-        let client = self.settings.client.to_string();
-        Some(target.ask(
-            "leave",
-            (&client, &server.node),
-            &question,
-            &Extras::default(),
-        ))
-    }
-
-    pub(in crate::store::redis) fn is_active(&self) -> bool {
-        self.state.lock().member(Clock::Boot.now()).is_some()
-    }
-
-    /// Deletes the entry of a client that is closing, and ends its readings.
-    pub(in crate::store::redis) async fn depart(&self, deadline: Timestamp) {
-        let farewell = {
-            let state = &mut *self.state.lock();
-            state.has_departed = true;
-            let session = state
-                .session()
-                .filter(|_| state.member(Clock::Boot.now()).is_some());
-            let farewell = session.and_then(|it| Some((self.leave(state, &*it)?, it)));
-            state.member = None;
-            farewell
-        };
-        self.changed.send_replace(());
-        if let Some((commands, session)) = farewell {
-            // The entry lapses anyway.
-            let _ = session
-                .connection()
-                .send(&commands, Priority::Urgent, deadline)
-                .await;
-        }
     }
 }

@@ -1,11 +1,11 @@
 //! Tells the logs and the callers what the readings show.
 
-use std::future::pending;
 use std::time::Duration;
 
 use super::script::Reply;
-use crate::error::{Error, PauseKind};
-use crate::model::roster::{Cause, EraId, Question, UNKNOWN_ERA};
+use crate::error::{Error, PauseKind, never};
+use crate::model::Timestamp;
+use crate::model::roster::{Cause, EraId, Question, UNKNOWN_ERA, USUAL_PAUSE};
 use crate::telemetry;
 
 #[derive(Default)]
@@ -14,6 +14,8 @@ pub(super) struct Reports {
     pause: String,
     /// The latest closed era, until a reading finds an open one, and whether the client has warned of it.
     reported: Option<(EraId, bool)>,
+    /// Since when the replicas keep the client from acquiring locks.
+    awaits_replicas_since: Option<Timestamp>,
     policy: String,
     has_reported_eviction: bool,
     has_reported_limit: bool,
@@ -57,6 +59,33 @@ impl Reports {
         );
     }
 
+    /// Records until when the replicas of `server` keep the client from acquiring locks.
+    pub(super) fn on_admission(&mut self, server: &str, end: Option<Timestamp>, now: Timestamp) {
+        const CAUSE: &str = "a replica does not answer, and may have replaced the master";
+        match (self.awaits_replicas_since, end) {
+            (None, Some(end)) => {
+                self.awaits_replicas_since = Some(now);
+                let remaining = end.since(now);
+                telemetry::pause_started(
+                    server,
+                    CAUSE,
+                    remaining,
+                    "that replica",
+                    remaining > USUAL_PAUSE,
+                );
+            }
+            (Some(since), None) => {
+                self.awaits_replicas_since = None;
+                telemetry::pause_ended(server, CAUSE, now.since(since));
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn on_refused_wait(&mut self, server: &str, error: &Error) {
+        self.report_limit(server, "a failover", &error.to_string());
+    }
+
     pub(super) fn on_refusal(&mut self, server: &str, error: &Error) {
         self.report_limit(
             server,
@@ -92,8 +121,6 @@ impl Reports {
              {remaining:.1?}",
             self.policy
         );
-        Error::paused(message, PauseKind::Tentative, remaining, || {
-            Box::pin(pending())
-        })
+        Error::paused(message, PauseKind::Tentative, remaining, never)
     }
 }

@@ -7,11 +7,15 @@
 -- ARGV[2]  the client's ID, or for 'note', hold IDs with a space between them
 -- ARGV[3]  1 if the script may call INFO, or else 0
 -- ARGV     for 'read' and 'leave', from the fourth: the arguments of `read`, below
--- reply    nil | for 'read' and 'peek', an array of names and values
+-- reply    nil | an array of names and values, except after a 'leave' that has deleted the entry
 local roster, action, client, has_info = KEYS[1], ARGV[1], ARGV[2], ARGV[3] == '1'
 
--- All times are in ms. `model/roster` explains the first three.
-local FLOOR, LAPSE, MAX_LEASE = 2000, 5000, 120000
+-- All times are in ms. `model/roster` explains the first seven.
+local FLOOR, USUAL_PAUSE, LAPSE, MAX_LEASE = 2000, 3000, 5000, 120000
+local REACH, MAX_FAILOVER_TIME, CLUSTER_TIMEOUT = 10000, 70000, 20000
+local MAX_BLOCK = REACH + MAX_LEASE
+-- After this time, a client that has evidence for the master accepts that a replica is gone.
+local MAX_DOUBT = 120000
 local SWEEP_INTERVAL, SWEEP_INTERVAL_IN_PAUSE = 1000, 100
 local IDLE_TTL = 86400000
 -- An LRU cache evicts no lock while it has this many keys, and evicts a lower share per second.
@@ -66,7 +70,7 @@ end
 local function parse_entry(entry)
     local seen, lease, blocks_until = string.match(entry or '', '^(%d+) (%d+) (%d+)$')
     if seen then
-        return tonumber(seen), math.min(lease, MAX_LEASE), math.min(blocks_until, now + MAX_LEASE)
+        return tonumber(seen), math.min(lease, MAX_LEASE), math.min(blocks_until, now + MAX_BLOCK)
     end
 end
 
@@ -109,7 +113,10 @@ end
 local function start_era(cause)
     -- An era that has not opened passes on what the reports have shown.
     if is_open then
-        state.known_at, state.expected, state.expected_until = state.read_at, 0, 0
+        state.known_at, state.expected, state.expected_until, state.promoted = state.read_at, 0, 0, 0
+    end
+    if cause == 'restart' and state.replicas > 0 then
+        state.promoted = 1
     end
     state.era_id, state.cause_id = time[1] .. '.' .. time[2], cause
     state.start, state.floor, state.returned, state.swept_at = now, now + FLOOR, 0, 0
@@ -118,15 +125,23 @@ local function start_era(cause)
     redis.call('hset', roster, 'open', '-')
 end
 
+-- Returns until when a client that was last `seen` at that time may start a lease that this master lacks.
+local function last_use(seen, has_grace)
+    if state.promoted > 0 and not is_open and not has_grace then
+        return math.min(now + REACH, seen + MAX_FAILOVER_TIME)
+    end
+    return math.min(now, seen + LAPSE)
+end
+
 -- Deletes the lapsed entries, and sums up the others. In a new era, each of them blocks.
-local function sweep(is_new_era)
+local function sweep(is_new_era, has_grace)
     local fields, awaited = redis.call('hgetall', roster), {}
     state.swept_at, state.size, state.longest, state.blocked_until, state.absent_until = now, 0, 0, 0, 0
     for i = 1, #fields, 2 do
         local name, seen, lease, blocks_until = fields[i], parse_entry(fields[i + 1])
-        if seen and name ~= client and (is_new_era or seen > now or blocks_until == now + MAX_LEASE) then
+        if seen and name ~= client and (is_new_era or seen > now or blocks_until == now + MAX_BLOCK) then
             seen = math.min(seen, now - 1)
-            blocks_until = math.max(blocks_until, math.min(now, seen + LAPSE) + lease)
+            blocks_until = math.max(blocks_until, last_use(seen, has_grace) + lease)
             put_entry(name, seen, lease, blocks_until)
         end
         local blocks = seen and not is_open and blocks_until > now
@@ -181,7 +196,44 @@ local function watch_evictions()
     end
 end
 
+-- What only the reply needs of this reading.
+local is_new_entry, shortest_silence, predecessor = false, 0, ''
+
+-- Returns true if this cluster node is in contact with at most half of the masters that have slots.
+local function is_cut_off()
+    local nodes, masters, reachable = redis.pcall('cluster', 'nodes'), 0, 0
+    for ping_sent, link in string.gmatch(type(nodes) == 'string' and nodes or '', ' (%d+) %d+ %d+ (%a+) %d') do
+        masters, reachable = masters + 1, reachable + (link == 'connected' and ping_sent == '0' and 1 or 0)
+    end
+    return masters > 0 and reachable * 2 <= masters
+end
+
+-- Counts the fresh replicas, and records when the master has last lost one. A replica that is loading has no offset,
+-- and a tool that reads the stream has no port.
+local function watch_replicas(replication, is_confirmed)
+    local fresh, silence = 0, math.huge
+    for seconds in string.gmatch(replication, ',port=[1-9]%d*,state=online,offset=[1-9]%d*,lag=(%d+)') do
+        local lag = seconds * 1000
+        fresh = fresh + (lag < USUAL_PAUSE and 1 or 0)
+        silence = lag < USUAL_PAUSE and silence or math.min(silence, lag)
+    end
+    if fresh < state.fresh or state.doubted_at == 0 then
+        -- A replica acknowledges once per second, and its lag is in whole seconds. The loss is no later than this.
+        state.doubted_at = now - (silence <= LAPSE and silence - 2000 or 0)
+    end
+    if fresh >= state.replicas or is_confirmed and now > state.doubted_at + MAX_DOUBT then
+        state.replicas, state.doubted_at = fresh, 0
+    end
+    -- A partition that resets its connections leaves no silent replica.
+    local doubt = now - state.doubted_at
+    if state.node_id and doubt < CLUSTER_TIMEOUT and silence == math.huge and is_cut_off() then
+        silence = doubt + 1
+    end
+    state.fresh, shortest_silence = fresh, silence < math.huge and silence or 0
+end
+
 local function describe()
+    local is_contested = state.promoted > 0 and not is_open and (state.absent_until > now or missing_clients() > 0)
     local reply = {
         'era', state.era_id, 'cause', state.cause_id or '', 'now', now, 'age', now - state.start,
         'open_for', now - state.opened_at,
@@ -190,7 +242,10 @@ local function describe()
         'missing', missing_clients(), 'size', state.size, 'longest', state.longest,
         'policy', state.policy_id or '', 'evicted', state.evicted, 'harmless', state.harmless,
         'quiet', now - state.evicted_at, 'unlocked', recent_notes(), 'has_info', has_info and 1 or 0,
-        'sees_restarts', has_info and state.run_id and 1 or 0,
+        'sees_restarts', has_info and state.run_id and 1 or 0, 'is_new_entry', is_new_entry and 1 or 0,
+        'fresh', state.fresh, 'replicas', has_info and state.replicas or 0, 'silence', shortest_silence,
+        'doubt', now - state.doubted_at, 'is_contested', is_contested and 1 or 0,
+        'replication', state.replication_id or '', 'predecessor', predecessor,
     }
     for i = 2, #reply, 2 do
         reply[i] = text(reply[i])
@@ -200,7 +255,8 @@ end
 
 -- A step of the clock must not prolong a pause, or postpone a sweep.
 local function clamp_times()
-    for _, name in ipairs({'start', 'opened_at', 'read_at', 'known_at', 'evicted_at', 'lock_evicted_at', 'counted_at'}) do
+    local names = 'start opened_at read_at known_at evicted_at lock_evicted_at counted_at doubted_at'
+    for name in string.gmatch(names, '%S+') do
         state[name] = math.min(state[name], now)
     end
     state.swept_at = state.swept_at <= now and state.swept_at or 0
@@ -228,7 +284,12 @@ end
 -- report_*     after a reconnect: the time and the size of the last open roster that it has read,
 --              and for how long the leases in that roster may still last
 -- listed_in    the era in which it has found the `listed` clients to be the only active ones
-local function read(node, lease, checked, owed, ends, was_evicted, report_at, report_size, report_left, listed_in, listed)
+-- replicas     the number of replicas that its master has lately had
+-- is_confirmed 1 if it has evidence that this master has not been replaced
+-- has_grace    1 if a failover grace covers its leases on a replaced master
+-- Returns true if the client should not leave yet, because it may have to follow a failover.
+local function read(node, lease, checked, owed, ends, was_evicted, report_at, report_size, report_left, listed_in, listed,
+                    replicas, is_confirmed, has_grace)
     local run_id, replication = field(info('server'), 'run_id'), info('replication')
     if is_foreign(node, replication) then
         redis.call('del', roster)
@@ -240,6 +301,13 @@ local function read(node, lease, checked, owed, ends, was_evicted, report_at, re
     end
     state.run_id, state.node_id = run_id or state.run_id, node ~= '' and node or nil
     state.replication_id = field(replication, 'master_replid') or state.replication_id
+    predecessor = field(replication, 'master_replid2') or ''
+    if not is_open then
+        state.replicas = math.max(state.replicas, tonumber(replicas))
+    end
+    if has_info then
+        watch_replicas(replication, is_confirmed == '1')
+    end
     if was_evicted == '1' then
         state.lock_evicted_at, state.evicted_at = now, now
     end
@@ -256,7 +324,7 @@ local function read(node, lease, checked, owed, ends, was_evicted, report_at, re
     local blocks_for = not is_open and tonumber(returns and lease or owed) or 0
     put_entry(client, now, tonumber(lease), blocks_for > 0 and now + blocks_for or 0)
     if not seen then
-        state.size = state.size + 1
+        state.size, is_new_entry = state.size + 1, true
     end
     state.longest = math.max(state.longest, tonumber(lease))
 
@@ -268,7 +336,7 @@ local function read(node, lease, checked, owed, ends, was_evicted, report_at, re
     local has_finished = blocks_for == 0 and (blocked_until or 0) > 0 and state.floor <= now
     local interval = is_open and SWEEP_INTERVAL or SWEEP_INTERVAL_IN_PAUSE
     if now >= state.swept_at + interval or not is_open and (is_complete or has_finished) then
-        sweep(cause)
+        sweep(cause, has_grace == '1')
         if not is_open and math.max(pause_end(), state.blocked_until) <= now then
             is_open, state.opened_at = true, now
         end
@@ -278,6 +346,7 @@ local function read(node, lease, checked, owed, ends, was_evicted, report_at, re
     end
     state.read_at = now
     save_state()
+    return has_grace ~= '1' and is_open and now < state.doubted_at + USUAL_PAUSE
 end
 
 if action == 'peek' then
@@ -307,8 +376,8 @@ if ttl >= 0 and not may_expire then
 end
 clamp_times()
 -- A client that leaves reads too, because the others may expect it to return.
-read(unpack(ARGV, 4))
-if action == 'leave' then
+local stays = read(unpack(ARGV, 4)) or action == 'read'
+if not stays then
     redis.call('hdel', roster, client)
     sweep(false)
     save_state()
@@ -316,4 +385,4 @@ end
 if state.size == 0 or may_expire and ttl < IDLE_TTL / 2 then
     redis.call('pexpire', roster, IDLE_TTL)
 end
-return action == 'read' and describe() or nil
+return stays and describe() or nil

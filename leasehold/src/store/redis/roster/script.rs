@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use crate::error::{Error, Result, excerpt};
-use crate::model::roster::{Cause, EraId, Evictions, Question, Reading, Trailer};
+use crate::model::roster::{Cause, EraId, Evictions, Question, Reading, Replicas, Trailer};
 use crate::model::{HoldId, millis};
 use crate::store::redis::reply::pairs;
 use crate::store::redis::resp::{Commands, Value, cmd};
@@ -48,11 +48,13 @@ pub(super) struct Target<'a> {
 }
 
 /// What the script's actions `read` and `leave` need beside the [`Question`].
-#[derive(Default)]
 pub(super) struct Extras {
     pub(super) owed: Duration,
     /// An era, and the only clients that were active at some time in it.
     pub(super) listed: Option<(EraId, Vec<String>)>,
+    pub(super) replicas: u32,
+    pub(super) is_confirmed: bool,
+    pub(super) has_grace: bool,
 }
 
 impl Target<'_> {
@@ -84,7 +86,10 @@ impl Target<'_> {
             .number(report.map_or(0, |it| it.clients))
             .number(report.map_or(0, |it| millis(it.remaining)))
             .arg(listed.map_or("", |(era, _)| era))
-            .arg(listed.map(|(_, ids)| ids.join(" ")).unwrap_or_default());
+            .arg(listed.map(|(_, ids)| ids.join(" ")).unwrap_or_default())
+            .number(extras.replicas)
+            .number(u8::from(extras.is_confirmed))
+            .number(u8::from(extras.has_grace));
         call
     }
 
@@ -124,11 +129,14 @@ pub(super) fn parse_trailer(reply: Option<&Value>) -> Trailer<'_> {
 /// The reply to `read` or `peek`.
 pub(super) struct Reply {
     pub(super) reading: Reading,
+    pub(super) replicas: Replicas,
+    /// The replication IDs of the master and of its predecessor.
+    pub(super) history: [String; 2],
     pub(super) has_info: bool,
     /// The era is closed because of its floor, and perhaps for other reasons too.
     pub(super) awaits_floor: bool,
     /// Some of the clients whose entries block the era.
-    pub(super) awaited: String,
+    pub(super) awaited: Vec<String>,
     /// The number of clients that a report expects, and that have not returned.
     pub(super) missing: u64,
     /// The server's `maxmemory-policy`, if it can evict.
@@ -171,11 +179,23 @@ impl Reply {
             evictions: (has_info && !policy.is_empty()).then_some(evictions),
             sees_restarts: number("sees_restarts")? == 1,
         };
+        let count = |name| Ok::<_, Error>(u32::try_from(number(name)?).unwrap_or(u32::MAX));
+        let (fresh, expected) = (count("fresh")?, count("replicas")?);
+        let replicas = Replicas {
+            fresh: fresh.min(expected),
+            expected,
+            doubt: (fresh < expected).then_some(duration("doubt")?),
+            silence: Some(duration("silence")?).filter(|it| !it.is_zero()),
+            contested_for: (number("is_contested")? == 1).then_some(reading.age),
+            is_new_entry: number("is_new_entry")? == 1,
+        };
         Ok(Self {
             reading,
+            replicas,
+            history: [text("replication")?, text("predecessor")?],
             has_info,
             awaits_floor: number("floor")? > 0,
-            awaited: text("awaited")?,
+            awaited: Vec::from_iter(text("awaited")?.split_terminator(',').map(str::to_owned)),
             missing: number("missing")?,
             policy,
             unlocked,
@@ -184,7 +204,7 @@ impl Reply {
 
     /// Says what a closed era waits for.
     pub(super) fn describe_wait(&self) -> String {
-        let awaited = self.awaited.replace(',', ", ");
+        let awaited = self.awaited.join(", ");
         match (awaited.is_empty(), self.missing) {
             (true, 0) => "any holder that has yet to notice".to_owned(),
             (true, missing) => format!("{missing} of its former clients"),

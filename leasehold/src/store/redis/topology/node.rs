@@ -16,7 +16,6 @@ use crate::store::redis::connect::backoff::{IdleBackoff, ReconnectBackoff};
 use crate::store::redis::connect::capabilities::Capabilities;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::master::{Dialled, dial, dial_again};
-use crate::store::redis::grace::FailoverGrace;
 use crate::store::redis::roster::Roster;
 use crate::store::redis::session::demotion::wait_for_demotion;
 use crate::store::redis::session::state::{ActiveSession, Session, SessionContext};
@@ -33,7 +32,6 @@ pub(crate) struct Node {
     renewal: Arc<RenewalConnection>,
     /// Notified when a request waits for a connection.
     needed: Arc<Notify>,
-    grace: Option<Arc<FailoverGrace>>,
     roster: Option<Arc<Roster>>,
     _supervisor: JoinSet<()>,
 }
@@ -170,11 +168,8 @@ impl Node {
         }
     }
 
-    /// Wakes the callers that wait for this master's failover grace, because another has its slots.
-    pub(crate) fn forget_grace(&self) {
-        if let Some(grace) = &self.grace {
-            grace.forget();
-        }
+    pub(crate) fn roster(&self) -> Option<&Arc<Roster>> {
+        self.roster.as_ref()
     }
 
     /// Returns `true` while the client checks its holds on this master.
@@ -299,7 +294,7 @@ impl Supervisor {
         let (state, endpoint) = (self.state.subscribe(), self.endpoint.subscribe());
         let (renewal, mut task) = (Arc::clone(&self.renewal), JoinSet::new());
         let needed = Arc::clone(&self.needed);
-        let (grace, roster) = (self.context.grace.clone(), self.context.roster.clone());
+        let roster = self.context.roster.clone();
         let runtime = self.context.runtimes.supervisor.clone();
         task.spawn_on(self.run_with_roster(active).boxed(), &runtime);
         Node {
@@ -307,7 +302,6 @@ impl Supervisor {
             endpoint,
             renewal,
             needed,
-            grace,
             roster,
             _supervisor: task,
         }

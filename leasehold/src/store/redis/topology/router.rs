@@ -12,11 +12,13 @@ use super::sentinel::SentinelMonitor;
 use super::url::Servers;
 use crate::error::Result;
 use crate::model::Timestamp;
+use crate::model::roster::Evidence;
 use crate::store::redis::connect::login_error::from_unconfirmed_server;
 use crate::store::redis::connect::settings::{Runtimes, Settings};
 use crate::store::redis::grace::FailoverGrace;
 use crate::store::redis::pubsub::PubSub;
 use crate::store::redis::pubsub_mode::PubSubMode;
+use crate::store::redis::roster::Roster;
 use crate::store::redis::session::state::{Session, SessionContext};
 use crate::store::redis::slots::slot_of;
 use crate::store::url::StoreUrl;
@@ -55,16 +57,17 @@ impl Topology {
         events: Arc<dyn EventHandler>,
     ) -> Result<Self> {
         let runtimes = Runtimes::new(settings);
-        let new_context = |sentinels| {
+        let new_context = |monitor: Option<&SentinelMonitor>| {
+            let sentinels = monitor.and_then(SentinelMonitor::witnesses);
+            let mut roster = settings.roster.clone();
+            if let Some((roster, monitor)) = roster.as_mut().zip(monitor)
+                && roster.evidence == Evidence::Dial
+            {
+                roster.evidence = monitor.evidence();
+            }
             let grace = settings.failover_grace.clone();
             let grace = grace.map(|grace| FailoverGrace::new(grace, sentinels));
-            SessionContext::new(
-                &runtimes,
-                &events,
-                Arc::default(),
-                grace,
-                settings.roster.as_ref(),
-            )
+            SessionContext::new(&runtimes, &events, Arc::default(), grace, roster.as_ref())
         };
         let hosts = watch::Sender::default();
         let (masters, sentinels) = match Servers::new(url, settings)? {
@@ -83,7 +86,7 @@ impl Topology {
                 ));
             }
         };
-        let context = new_context(sentinels.as_ref().and_then(SentinelMonitor::witnesses));
+        let context = new_context(sentinels.as_ref());
         let first = masters.borrow().first().cloned();
         let (node, is_sharded) = if let Some(first) = first.filter(|_| settings.lazy) {
             (Arc::new(Node::lazy(first, masters, context)), false)
@@ -194,6 +197,13 @@ impl Topology {
         match self {
             Self::Single { node, .. } => node.try_session().into_iter().collect(),
             Self::Cluster(cluster) => cluster.open_sessions(),
+        }
+    }
+
+    pub(crate) fn rosters(&self) -> Vec<Arc<Roster>> {
+        match self {
+            Self::Single { node, .. } => node.roster().cloned().into_iter().collect(),
+            Self::Cluster(cluster) => cluster.rosters(),
         }
     }
 

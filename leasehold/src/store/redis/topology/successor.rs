@@ -6,13 +6,15 @@ use std::sync::Arc;
 use futures_util::future::join;
 use tokio::sync::watch;
 
+use crate::model::roster::FLOOR;
 use crate::store::Clock;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::master::{Dialled, dial_unique};
 use crate::store::redis::connect::replication_state::ReplicationState;
 use crate::store::redis::connect::run_id::RunId;
 use crate::store::redis::connect::temporary_key::TemporaryKey;
-use crate::store::redis::resp::Value;
+use crate::store::redis::reply::info_fields;
+use crate::store::redis::resp::{Value, cmd};
 use crate::store::redis::session::demotion::SUCCESSOR_POLL_INTERVAL;
 use crate::store::redis::session::state::Session;
 use crate::store::redis::wait;
@@ -86,6 +88,36 @@ impl Search<'_> {
         tokio::select! {
             dialled = self.dial_after_doubts(Hosts::Same, &run_id, doubts.clone()) => dialled,
             dialled = self.dial_after_doubts(Hosts::Others, &run_id, doubts), if may_leave_host => dialled,
+            dialled = self.dial_for_roster() => dialled,
+        }
+    }
+
+    /// Checks where the address leads while the master lacks a replica, which may have replaced it.
+    async fn dial_for_roster(&self) -> Dialled {
+        let Some(roster) = &self.session.roster else {
+            return pending().await;
+        };
+        loop {
+            roster.needs_dial().await;
+            let asked_at = Clock::Boot.now();
+            let hosts = self.candidates.borrow().clone();
+            if let Some(endpoint) = hosts.into_iter().find(|host| host.is_at(self.server))
+                && let Ok(new) = dial_unique(&[Arc::new(endpoint.without_history())]).await
+                && let Ok(info) = new
+                    .connection
+                    .handle
+                    .send(&cmd(&["INFO", "replication"]))
+                    .await
+            {
+                // A stale name must not lead the client back to a replaced master.
+                let id = info_fields(&info).remove("master_replid");
+                if id.is_some_and(|id| !roster.has_history(&id)) {
+                    endpoint.adopt_history(&new.endpoint);
+                    return Dialled { endpoint, ..new };
+                }
+                roster.on_evidence(&self.session.connection.server, asked_at);
+            }
+            Clock::Boot.sleep_until(asked_at.after(FLOOR)).await;
         }
     }
 

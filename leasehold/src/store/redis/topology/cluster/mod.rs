@@ -30,6 +30,7 @@ use crate::store::redis::error::Redirect;
 use crate::store::redis::grace::FailoverGrace;
 use crate::store::redis::pubsub::PubSub;
 use crate::store::redis::pubsub_mode::PubSubMode;
+use crate::store::redis::roster::Roster;
 use crate::store::redis::session::state::{Session, SessionContext};
 use crate::store::redis::slots::{Slots, slot_of};
 use crate::store::{Clock, Event, EventHandler};
@@ -104,6 +105,18 @@ impl Routes {
 
     fn server(&self, slot: u16) -> Option<&Arc<Master>> {
         self.servers.get(self.layout.slots.server(slot)?)
+    }
+
+    /// Makes the client check in with the successor of each master on which it was active.
+    fn inherit_rosters(&self, old: &Self) {
+        for slot in old.layout.slots.one_per_master() {
+            if let Some((former, current)) = old.server(slot).zip(self.server(slot))
+                && !self.uses(&former.node)
+                && let Some((former, current)) = former.node.roster().zip(current.node.roster())
+            {
+                current.succeed(former);
+            }
+        }
     }
 
     fn is_fully_connected(&self) -> bool {
@@ -206,6 +219,12 @@ impl Cluster {
             .values()
             .filter_map(|server| server.node.try_session())
             .collect()
+    }
+
+    pub(crate) fn rosters(&self) -> Vec<Arc<Roster>> {
+        let routes = self.shared.routes.borrow();
+        let nodes = routes.servers.values().map(|server| &server.node);
+        nodes.filter_map(|node| node.roster().cloned()).collect()
     }
 
     /// Follows a redirect received on `source`, and returns the connection to its target.
@@ -357,13 +376,9 @@ impl ClusterState {
         for address in layout.slots.servers().into_iter().chain(target) {
             servers.insert(address.clone(), self.master_at(address, &layout, &old)?);
         }
-        self.routes
-            .send_replace(Arc::new(Routes { layout, servers }));
-        for master in old.servers.values() {
-            if !self.routes().uses(&master.node) {
-                master.node.forget_grace();
-            }
-        }
+        let routes = Routes { layout, servers };
+        routes.inherit_rosters(&old);
+        self.routes.send_replace(Arc::new(routes));
         if let Some(node) = &self.url_node {
             // Do what dropping or starting a node does.
             match (old.uses(node), self.routes().uses(node)) {

@@ -22,7 +22,8 @@ use self::query::{Contact, SentinelConnection};
 use super::node::{Candidates, Node};
 use crate::error::{Error, Refusal, Result};
 use crate::model::Timestamp;
-use crate::model::witnesses::Witnesses;
+use crate::model::roster::Evidence;
+use crate::model::witnesses::{MIN_WITNESSES, Witnesses};
 use crate::store::Clock;
 use crate::store::redis::address::Address;
 use crate::store::redis::connect::backoff::{ReconnectBackoff, idle_delay};
@@ -121,6 +122,15 @@ impl SentinelMonitor {
         (&self.state.service, epoch.unwrap_or(0))
     }
 
+    /// Returns what the sentinels can show for the rules of the roster.
+    pub(crate) fn evidence(&self) -> Evidence {
+        if self.state.view.lock().tally.listed() >= MIN_WITNESSES {
+            Evidence::Sentinels
+        } else {
+            Evidence::Unavailable
+        }
+    }
+
     pub(crate) fn witnesses(&self) -> Option<Sentinels> {
         Some(Sentinels {
             service: self.state.service.clone(),
@@ -202,6 +212,22 @@ impl View {
         let mut run_ids = addresses.iter().map(run_id);
         let first = run_ids.next().flatten();
         first.is_some() && run_ids.all(|other| other == first)
+    }
+
+    /// Returns a time since which at least half of the sentinels have been asked, and have named the server at `address`.
+    ///
+    /// A failover needs a majority, so one of them would have taken part in it.
+    fn confirmed_at(&self, address: &Address) -> Option<Timestamp> {
+        let names_it = |named: &Address| {
+            named == address
+                || self.is_one_server(&BTreeSet::from([named.clone(), address.clone()]))
+        };
+        let contacts = self.contacts.values().filter(|(named, _)| names_it(named));
+        let mut times = Vec::from_iter(contacts.map(|(_, contact)| contact.asked_at));
+        times.sort_unstable();
+        times
+            .into_iter()
+            .nth_back(self.tally.listed().div_ceil(2) - 1)
     }
 
     fn master(&self) -> Master {
@@ -341,6 +367,11 @@ impl SentinelState {
                 chosen,
             ));
             view.logged_disagreement = named;
+        }
+        if let Some(node) = view.node.upgrade()
+            && let Some((roster, asked_at)) = node.roster().zip(view.confirmed_at(&chosen))
+        {
+            roster.on_evidence(&self.server.at(&chosen)?.to_string(), asked_at);
         }
         self.publish(&chosen)
     }

@@ -38,6 +38,7 @@ pub(super) struct Contact {
     pub(super) is_unidentified: bool,
     /// The master has answered one of them at this time or later.
     pub(super) heard_at: Timestamp,
+    pub(super) asked_at: Timestamp,
 }
 
 impl Contact {
@@ -58,6 +59,7 @@ impl Contact {
                 .is_some_and(|flags| flags.contains("disconnected"));
         Self {
             run_id: parse_run_id(reply, master),
+            asked_at,
             is_unidentified: is_overdue && fields.get("runid").is_some_and(String::is_empty),
             is_silent,
             heard_at: asked_at.before(last_success.unwrap_or_default()),

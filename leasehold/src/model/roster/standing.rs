@@ -1,0 +1,321 @@
+//! The rules for a master with replicas, which one of them may replace while it keeps running.
+//!
+//! A promoted replica waits for each client in its copy of the roster. A reply therefore counts only if the
+//! client's entry has replicated, and if the master was not replaced long before the reply.
+
+use std::time::Duration;
+
+use super::{
+    FLOOR, LAPSE, Lease, MAX_LEASE, PAUSE_INTERVAL, READING_INTERVAL, USUAL_PAUSE, Verdict,
+};
+use crate::model::Timestamp;
+
+/// For how long after a promotion a reply of the old master can still count. `roster.lua` has the same value.
+const REACH: Duration = Duration::from_secs(10);
+
+/// For how long a promoted replica assumes that a client has gone on working with the old master.
+const MAX_FAILOVER_TIME: Duration = Duration::from_secs(70);
+
+/// A cluster master that is cut off stops accepting writes within this time, with the default node timeout.
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// What shows that a master which has lost a replica has not been replaced.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub(crate) enum Evidence {
+    /// A new connection to the URL reaches it.
+    #[default]
+    Dial,
+    /// At least half of the listed sentinels name it.
+    Sentinels,
+    /// The URL lists too few sentinels. One of them may have failed together with the replica.
+    Unavailable,
+    /// It would have stopped by itself.
+    Cluster,
+    /// The client has a failover grace, whose rules replace these.
+    Grace,
+}
+
+impl Evidence {
+    /// Returns for how long after its query it lets replies count, or `None` if they need none.
+    fn validity(self) -> Option<Duration> {
+        match self {
+            Self::Dial => Some(LAPSE),
+            Self::Sentinels => Some(FLOOR),
+            Self::Unavailable | Self::Cluster | Self::Grace => None,
+        }
+    }
+
+    /// Returns for how long after a promotion the old master may grant a lock.
+    fn reach(self) -> Duration {
+        match self {
+            Self::Dial => REACH,
+            _ => FLOOR,
+        }
+    }
+}
+
+/// What a reading shows of a master's replicas.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Replicas {
+    /// The number that have acknowledged within [`USUAL_PAUSE`].
+    pub(crate) fresh: u32,
+    /// The highest number of fresh ones since the last doubt has ended.
+    pub(crate) expected: u32,
+    /// For how long the master has been in doubt, because it has fewer than that.
+    pub(crate) doubt: Option<Duration>,
+    /// The shortest time for which a replica that is still connected has been silent, or for which a cluster
+    /// master has been cut off.
+    pub(crate) silence: Option<Duration>,
+    /// The age of the era, if this master was promoted and still waits for a client.
+    pub(crate) contested_for: Option<Duration>,
+    /// The reading has created the client's entry.
+    pub(crate) is_new_entry: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Seen {
+    replicas: Replicas,
+    /// The lease that the reading has written to the entry.
+    lease: Duration,
+    sent_at: Timestamp,
+    received_at: Timestamp,
+    is_outdated: bool,
+}
+
+impl Seen {
+    fn doubted_at(&self) -> Option<Timestamp> {
+        Some(self.received_at.before(self.replicas.doubt?))
+    }
+}
+
+/// Whether the replies of one master count for an active client. It reads no clock.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Standing {
+    evidence: Evidence,
+    /// The number of replicas that acknowledge each reply, because of the setting `replicas`.
+    awaited: u32,
+    latest: Option<Seen>,
+    /// The latest reading that every fresh replica has, with all earlier writes.
+    replicated: Option<Seen>,
+    /// When the reading was sent that the replicas have failed to acknowledge.
+    lags_since: Option<Timestamp>,
+    /// When a reply has last been read whose lease is too long for an entry to cover.
+    long_lease_at: Option<Timestamp>,
+    /// The longest lease whose replies can count.
+    admitted: Duration,
+    /// When the latest query was sent that has confirmed the master.
+    confirmed_at: Option<Timestamp>,
+}
+
+impl Standing {
+    pub(crate) fn new(evidence: Evidence, awaited: u32) -> Self {
+        Self {
+            evidence,
+            awaited,
+            ..Self::default()
+        }
+    }
+
+    /// Forgets everything about a client that has become idle, except the evidence.
+    pub(crate) fn on_idle(&mut self) {
+        *self = Self {
+            confirmed_at: self.confirmed_at,
+            ..Self::new(self.evidence, self.awaited)
+        };
+    }
+
+    /// Records a new connection, which may lead to another master.
+    pub(crate) fn on_reconnect(&mut self, is_cluster_node: bool) {
+        if is_cluster_node && self.applies() {
+            self.evidence = Evidence::Cluster;
+        }
+        self.confirmed_at = None;
+        if let Some(latest) = &mut self.latest {
+            latest.is_outdated = true;
+        }
+    }
+
+    pub(crate) fn evidence(&self) -> Evidence {
+        self.evidence
+    }
+
+    pub(crate) fn applies(&self) -> bool {
+        self.evidence != Evidence::Grace
+    }
+
+    /// Returns the number of replicas that the master has lately had.
+    pub(crate) fn expected_replicas(&self) -> u32 {
+        let latest = self.latest.filter(|_| self.applies());
+        latest.map_or(0, |it| it.replicas.expected)
+    }
+
+    /// Returns `true` if a replica that is promoted `now` would wait for this client.
+    pub(crate) fn may_be_awaited(&self, now: Timestamp) -> bool {
+        let is_recent = |it: Seen| now < it.received_at.after(MAX_FAILOVER_TIME + it.lease);
+        self.expected_replicas() > 0 && self.latest.is_some_and(is_recent)
+    }
+
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        !self.is_exempt() && self.current().is_some_and(|it| it.replicas.doubt.is_some())
+    }
+
+    /// Returns `true` if no replica can be promoted without a lease that counts.
+    fn is_exempt(&self) -> bool {
+        !self.applies()
+            || self
+                .latest
+                .is_some_and(|it| it.replicas.expected <= self.awaited)
+    }
+
+    fn current(&self) -> Option<Seen> {
+        self.latest.filter(|it| !it.is_outdated)
+    }
+
+    /// Applies a reading from `sent_at` that has announced `lease`. Returns the number of replicas that must
+    /// acknowledge it, if any.
+    pub(crate) fn on_reading(
+        &mut self,
+        replicas: Replicas,
+        lease: Duration,
+        (sent_at, received_at): (Timestamp, Timestamp),
+    ) -> Option<u32> {
+        if replicas.is_new_entry {
+            (self.replicated, self.admitted) = (None, Duration::ZERO);
+        }
+        let has_same_replicas = self
+            .current()
+            .is_some_and(|it| it.replicas.fresh == replicas.fresh);
+        self.lags_since
+            .take_if(|at| !has_same_replicas || sent_at > at.after(MAX_LEASE));
+        self.latest = Some(Seen {
+            replicas,
+            lease,
+            sent_at,
+            received_at,
+            is_outdated: false,
+        });
+        // By then, a replica that is cut off has caused a doubt. One that merely lags must not stop the client.
+        let is_overdue = self
+            .lags_since
+            .is_some_and(|at| sent_at >= at.after(USUAL_PAUSE));
+        // A second `WAIT` would restart the client's own one on Redis 7.0 or earlier.
+        if replicas.fresh == 0 || is_overdue || self.awaited > 0 {
+            self.replicated = self.latest;
+        }
+        self.admit();
+        let is_covered = |it: Seen| it.lease >= lease && Some(it.sent_at) >= self.long_lease_at;
+        let needs_wait = self.lags_since.is_none() && !self.replicated.is_some_and(is_covered);
+        (needs_wait && !self.is_exempt()).then_some(replicas.fresh)
+    }
+
+    /// Records whether that many replicas have acknowledged the latest reading.
+    pub(crate) fn on_wait(&mut self, has_succeeded: bool) {
+        if has_succeeded {
+            self.replicated = self.latest;
+            self.admit();
+        } else {
+            self.lags_since = self.latest.map(|it| it.sent_at);
+        }
+    }
+
+    /// Records that a query from `asked_at` has confirmed the master.
+    pub(crate) fn on_evidence(&mut self, asked_at: Timestamp) {
+        self.confirmed_at = self.confirmed_at.max(Some(asked_at));
+        self.admit();
+    }
+
+    /// Returns `true` if the evidence lets a reply count at this time.
+    pub(crate) fn is_confirmed(&self, at: Timestamp) -> bool {
+        let covers = |validity| self.confirmed_at.is_some_and(|it| at <= it.after(validity));
+        self.applies() && self.evidence.validity().is_none_or(covers)
+    }
+
+    fn admit(&mut self) {
+        let (Some(latest), Some(replicated)) = (self.current(), self.replicated) else {
+            return;
+        };
+        // A missing replica lacks the entry, so the sentinels' reports must be newer than its loss.
+        let is_confirmed =
+            self.evidence != Evidence::Sentinels || self.confirmed_at >= latest.doubted_at();
+        if is_confirmed && self.cluster_pause(&latest).is_none() {
+            self.admitted = self.admitted.max(replicated.lease);
+        }
+    }
+
+    /// Returns until when a cluster master may be running although it is cut off.
+    fn cluster_pause(&self, latest: &Seen) -> Option<Timestamp> {
+        let silence = latest
+            .replicas
+            .silence
+            .filter(|_| self.evidence == Evidence::Cluster)?;
+        (silence < CLUSTER_TIMEOUT)
+            .then(|| latest.received_at.after(CLUSTER_TIMEOUT).before(silence))
+    }
+
+    /// Returns until when no new hold with this `lease` can count, if that is known.
+    pub(crate) fn paused_until(&self, lease: Duration) -> Option<Timestamp> {
+        let latest = self.current().filter(|_| !self.is_exempt())?;
+        let is_admitted = lease.min(MAX_LEASE) <= self.admitted;
+        let lag = self.lags_since.map(|at| at.after(USUAL_PAUSE));
+        if is_admitted {
+            return lag.filter(|_| lease > MAX_LEASE);
+        }
+        let next_poll = latest
+            .doubted_at()
+            .filter(|&at| self.evidence == Evidence::Sentinels && self.confirmed_at < Some(at))
+            .map(|at| at.after(READING_INTERVAL + PAUSE_INTERVAL));
+        lag.max(next_poll).max(self.cluster_pause(&latest))
+    }
+
+    /// Decides about a reply that starts or extends a `lease`. Its request was queued at `queued_at`, and the
+    /// caller has first read it at `read_at`.
+    pub(crate) fn judge(
+        &mut self,
+        lease: Lease,
+        (queued_at, read_at): (Timestamp, Timestamp),
+        now: Timestamp,
+    ) -> Verdict {
+        if self.is_exempt() {
+            return Verdict::Counts;
+        }
+        let Some(latest) = self.current() else {
+            return Verdict::Undecided;
+        };
+        let admitted = match self.replicated {
+            // An adopted lease could not outlast the pause of a cluster.
+            Some(it) if !lease.is_new && self.evidence == Evidence::Cluster => it.lease,
+            _ => self.admitted,
+        };
+        let mut is_admitted = lease.length.min(MAX_LEASE) <= admitted;
+        if lease.length > MAX_LEASE && latest.replicas.fresh > 0 {
+            self.long_lease_at = self.long_lease_at.max(Some(read_at));
+            is_admitted &= self.replicated.is_some_and(|it| it.sent_at >= read_at);
+        }
+        if !is_admitted {
+            let pause = self
+                .paused_until(lease.length)
+                .filter(|&end| lease.is_new && now < end);
+            return pause.map_or(Verdict::Undecided, Verdict::Paused);
+        }
+        // A lease runs from its request, but a late acquire can take a key that has expired meanwhile.
+        let at = if lease.is_new { read_at } else { queued_at };
+        let is_recent = at <= latest.sent_at.after(USUAL_PAUSE);
+        let is_master = latest.replicas.doubt.is_none() || self.is_confirmed(at);
+        if is_recent && is_master && !self.is_contested(now) {
+            Verdict::Counts
+        } else {
+            Verdict::Undecided
+        }
+    }
+
+    /// Returns `true` if an absent client may still get a lock whose key has expired on the old master.
+    pub(crate) fn is_contested(&self, now: Timestamp) -> bool {
+        self.current().is_some_and(|latest| {
+            let end = latest.received_at.after(self.evidence.reach());
+            latest
+                .replicas
+                .contested_for
+                .is_some_and(|age| now < end.before(age))
+        })
+    }
+}

@@ -1,0 +1,164 @@
+//! What a roster needs for a failover: its entry on the replicas, evidence for its master, and a client that leaves
+//! only the current master.
+
+use std::time::Duration;
+
+use super::{Roster, State};
+use crate::error::Error;
+use crate::model::Timestamp;
+use crate::model::roster::{Evidence, FLOOR, Member, READING_INTERVAL};
+use crate::store::Clock;
+use crate::store::redis::io::lanes::Priority;
+use crate::store::redis::session::connection::Connection;
+use crate::store::redis::wait;
+
+impl State {
+    pub(super) fn become_idle(&mut self) {
+        self.member = None;
+        self.standing.on_idle();
+    }
+
+    pub(super) fn report_admission(&mut self, server: &str, lease: Duration, now: Timestamp) {
+        let end = self.standing.paused_until(lease).filter(|&end| now < end);
+        self.reports.on_admission(server, end, now);
+    }
+
+    /// Says why no reply of `server` counts, if a failover may be the reason.
+    pub(super) fn explain_wait(&self, server: &str) -> Option<Error> {
+        let (standing, now) = (&self.standing, Clock::Boot.now());
+        if standing.is_contested(now) {
+            return Some(Error::unavailable(format!(
+                "{server} has just been promoted, and a client may still be using the old master"
+            )));
+        }
+        let missing = match standing.evidence() {
+            Evidence::Sentinels => "too few sentinels confirm that it is still the master",
+            _ => "no new connection to its URL has reached it",
+        };
+        (standing.is_in_doubt() && !standing.is_confirmed(now)).then(|| {
+            Error::unavailable(format!(
+                "{server} has lost a replica, which may have replaced it, and {missing}"
+            ))
+        })
+    }
+}
+
+impl Roster {
+    /// Waits briefly until `replicas` replicas have the reading that has just been taken on `connection`.
+    pub(super) async fn wait_for_replicas(&self, connection: &Connection, replicas: u32) {
+        let mut has_succeeded = true;
+        if !self.state.lock().server.lacks_wait {
+            // `WAIT` blocks the connection, and the shortest call allows a second for its reply.
+            let timeout =
+                wait::max_timeout(connection.response_timeout()).min(READING_INTERVAL / 2);
+            let request = wait::command(replicas, timeout);
+            let reply = connection
+                .send(&request, Priority::Urgent, Timestamp::NEVER)
+                .await;
+            match reply.and_then(|reply| wait::finish(&connection.handle, reply)) {
+                _ if !connection.is_open() => return,
+                Ok(count) => has_succeeded = count >= replicas.into(),
+                Err(error) if error.is_retryable() => has_succeeded = false,
+                Err(error) => {
+                    let state = &mut *self.state.lock();
+                    state.server.lacks_wait = true;
+                    state.reports.on_refused_wait(&connection.server, &error);
+                }
+            }
+        }
+        let state = &mut *self.state.lock();
+        state.standing.on_wait(has_succeeded);
+        let lease = state.member.as_ref().map(Member::longest_lease);
+        state.report_admission(
+            &connection.server,
+            lease.unwrap_or_default(),
+            Clock::Boot.now(),
+        );
+    }
+
+    /// Records that a query from `asked_at` has confirmed the master `server`.
+    pub(in crate::store::redis) fn on_evidence(&self, server: &str, asked_at: Timestamp) {
+        let mut state = self.state.lock();
+        let main = state.main.as_ref().and_then(std::sync::Weak::upgrade);
+        if main.is_some_and(|it| *it.connection().server == *server) {
+            state.standing.on_evidence(asked_at);
+            let is_awaited = state.standing.is_in_doubt();
+            // A receiver locks the state while it holds the lock of this channel.
+            drop(state);
+            if is_awaited {
+                self.changed.send_replace(());
+            }
+        }
+    }
+
+    /// Completes once the replies of the master count only with the evidence of a new connection.
+    pub(in crate::store::redis) async fn needs_dial(&self) {
+        let is_needed = || {
+            let standing = &self.state.lock().standing;
+            standing.evidence() == Evidence::Dial && standing.is_in_doubt()
+        };
+        let mut changed = self.changed.subscribe();
+        while !is_needed() {
+            let _ = changed.changed().await;
+        }
+    }
+
+    /// Returns `true` if the master has this replication ID, or was promoted from the one that has it.
+    pub(in crate::store::redis) fn has_history(&self, id: &str) -> bool {
+        self.state.lock().server.history.iter().any(|it| it == id)
+    }
+
+    /// Continues the activity of the client on the cluster master that has replaced the one of `old`.
+    pub(in crate::store::redis) fn succeed(&self, old: &Self) {
+        let (member, standing, has_departed) = {
+            let old = &mut *old.state.lock();
+            let taken = (old.member.take(), old.standing.clone(), old.has_departed);
+            old.become_idle();
+            taken
+        };
+        let mut state = self.state.lock();
+        state.has_departed |= has_departed;
+        if let Some(mut member) = member.filter(|_| state.member.is_none()) {
+            member.on_reconnect();
+            (state.member, state.standing) = (Some(member), standing);
+            state.standing.on_reconnect(true);
+        }
+        drop(state);
+        self.wanted.notify_one();
+        old.changed.send_replace(());
+    }
+
+    pub(in crate::store::redis) fn is_active(&self) -> bool {
+        let (state, now) = (&mut *self.state.lock(), Clock::Boot.now());
+        state.member(now).is_some() || state.standing.may_be_awaited(now)
+    }
+
+    /// Deletes the entry of a client that is closing, and ends its readings.
+    ///
+    /// The entry lapses anyway, but a promoted replica would wait for it. The client therefore allows the time of a
+    /// planned failover if the master has a replica.
+    pub(in crate::store::redis) async fn depart(&self, deadline: Timestamp) {
+        let (mut changed, now) = (self.changed.subscribe(), Clock::Boot.now());
+        let patience = {
+            let state = &mut *self.state.lock();
+            state.has_departed = true;
+            if let Some(member) = &mut state.member {
+                member.repeat_reading();
+            }
+            if state.standing.may_be_awaited(now) {
+                FLOOR * 2
+            } else {
+                READING_INTERVAL
+            }
+        };
+        self.wanted.notify_one();
+        let has_left = async {
+            while self.is_active() {
+                let _ = changed.changed().await;
+            }
+        };
+        Clock::Boot
+            .timeout_at(deadline.min(now.after(patience)), has_left)
+            .await;
+    }
+}
