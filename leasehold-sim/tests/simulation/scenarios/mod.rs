@@ -8,6 +8,7 @@ mod denied_wait;
 mod deployments;
 mod doctor;
 mod early_wait;
+mod failover;
 mod fault_points;
 mod grace;
 mod hot_lock;

@@ -221,8 +221,9 @@ impl Deployment {
                 is_settled &= replica.info("replication", "master_link_status").await == "up";
             }
             let expected = format!(
-                "status=ok,address={},slaves=1,sentinels=3",
-                master.address()
+                "status=ok,address={},slaves={},sentinels=3",
+                master.address(),
+                self.shards[shard].len() - 1
             );
             for sentinel in &self.sentinels {
                 is_settled &= sentinel

@@ -1,0 +1,149 @@
+//! A replica fails, and the master stays.
+
+use leasehold_sim::Client;
+use leasehold_sim::sim::time::{now, sleep};
+
+use super::{
+    FREE_LOCK, LOCK, Shard, USUAL_PAUSE, assert_at_most, lock, on_topologies, time_to_lock,
+};
+use crate::scenarios::support::{App, millis, secs};
+use crate::world::deployment::Topology;
+use crate::world::link::{Effect, Scope};
+use crate::world::runner::simulate;
+use crate::world::timeline::count_warnings;
+use crate::world::wire;
+
+/// Checks for `seconds` that an active client does not wait, and that a new one gets a lock.
+async fn assert_locks_work(shard: &Shard, active: &App, seconds: u64, may_bar: bool) {
+    let end = now() + secs(seconds);
+    let old = async {
+        while now() < end {
+            let started = now();
+            lock(active, &format!("{LOCK}:active"))
+                .await
+                .release()
+                .await
+                .unwrap();
+            assert_at_most(now() - started, millis(50));
+            sleep(millis(170)).await;
+        }
+    };
+    let new = async {
+        while now() < end {
+            let (app, started) = (shard.connect().await, now());
+            if may_bar {
+                assert_at_most(time_to_lock(&app).await, secs(25));
+            } else {
+                let mutex = app.client.mutex(FREE_LOCK);
+                let guard = mutex.try_lock_for(millis(1)).await.unwrap().unwrap();
+                assert_at_most(now() - started, USUAL_PAUSE);
+                guard.release().await.unwrap();
+            }
+            assert_at_most(time_to_lock(&app).await, millis(50));
+            app.client.close().await;
+            sleep(millis(700)).await;
+        }
+    };
+    tokio::join!(old, new);
+}
+
+on_topologies!(a_replica_that_stops_lags_or_is_silent_fails_no_call);
+async fn a_replica_that_stops_lags_or_is_silent_fails_no_call(topology: Topology, replicas: usize) {
+    let shard = Shard::start(topology, replicas).await;
+    let (holder, replica) = (shard.connect().await, shard.replicas[0]);
+    let guard = lock(&holder, LOCK).await;
+    let link = Scope::Between(shard.master.port, replica.port);
+    for (effect, is_silent) in [
+        (Effect::Delay(millis(1200)), false),
+        (Effect::Silence, true),
+    ] {
+        let _fault = wire::impair(link, effect);
+        assert_locks_work(
+            &shard,
+            &holder,
+            8,
+            is_silent && topology == Topology::Cluster,
+        )
+        .await;
+    }
+    shard.servers.settle().await;
+    replica.kill();
+    assert_locks_work(&shard, &holder, 6, false).await;
+    shard.servers.rejoin(replica, shard.master);
+    assert_locks_work(&shard, &holder, 6, false).await;
+    guard.release().await.unwrap();
+}
+
+#[test]
+fn a_lock_is_adopted_beside_a_silent_replica_of_a_cluster() {
+    simulate(async {
+        let shard = Shard::start(Topology::Cluster, 1).await;
+        let hold = lock(&shard.connect().await, LOCK).await.forget();
+        shard.replicas[0].set_paused(true);
+        let adopter = shard.connect().await;
+        let guard = adopter.client.mutex(LOCK).adopt(hold).await.unwrap();
+        sleep(secs(40)).await;
+        guard.release().await.unwrap();
+    });
+}
+
+#[test]
+fn a_client_stops_dialing_two_minutes_after_its_master_has_lost_a_replica() {
+    simulate(async {
+        let shard = Shard::start(Topology::MovingAddress, 1).await;
+        let holder = shard.connect().await;
+        let guard = lock(&holder, LOCK).await;
+        shard.replicas[0].kill();
+        sleep(secs(125)).await;
+        let connections = holder.connections_opened();
+        sleep(secs(30)).await;
+        assert_eq!(holder.connections_opened(), connections);
+        guard.release().await.unwrap();
+        assert_eq!(count_warnings(""), 0);
+    });
+}
+
+#[test]
+fn the_only_listed_sentinel_may_fail_together_with_a_replica() {
+    simulate(async {
+        let shard = Shard::start(Topology::Sentinel, 1).await;
+        let sentinel = shard.servers.sentinels[0];
+        let url = format!("redis-sentinel://{}/locks", sentinel.address());
+        let app = App::connect(Client::builder(), &url).await;
+        sentinel.kill();
+        shard.replicas[0].kill();
+        sleep(secs(5)).await;
+        assert_at_most(time_to_lock(&app).await, millis(50));
+    });
+}
+
+#[test]
+fn only_the_first_acquire_of_a_client_waits_for_the_replicas() {
+    simulate(async {
+        let shard = Shard::start(Topology::HostList, 2).await;
+        let app = shard.connect().await;
+        let _delay = app.impair(Effect::Delay(millis(20)));
+        assert_at_most(time_to_lock(&app).await, millis(45));
+        for _ in 0..10 {
+            sleep(millis(730)).await;
+            assert_at_most(time_to_lock(&app).await, millis(21));
+        }
+    });
+}
+
+#[test]
+fn locks_work_for_a_user_who_may_not_wait() {
+    simulate(async {
+        let shard = Shard::start(Topology::HostList, 1).await;
+        let () = shard
+            .master
+            .query(&["ACL", "SETUSER", "default", "-wait"])
+            .await;
+        let app = shard.connect().await;
+        for _ in 0..2 {
+            assert_at_most(time_to_lock(&app).await, millis(50));
+            sleep(secs(10)).await;
+        }
+        assert_eq!(count_warnings("limited_protection"), 1);
+    });
+}
