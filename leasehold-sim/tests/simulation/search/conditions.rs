@@ -184,18 +184,13 @@ impl Conditions {
             && if plan.has_grace() {
                 self.defeats_grace
             } else {
-                self.defeats_roster(plan)
+                self.defeats_roster()
             }
     }
 
-    /// Returns `true` unless the only faults are losses of data, which a connected holder notices in time.
-    fn defeats_roster(&self, plan: &Plan) -> bool {
-        let is_covered = |fault: &Fault| match fault {
-            Fault::Flush | Fault::Eviction => true,
-            // A master with a replica can be replaced while it restarts.
-            Fault::DataLoss => !plan.topology.has_replicas(),
-            _ => false,
-        };
+    /// Returns `true` unless the only faults are losses of data and failovers, which a connected holder notices in time.
+    fn defeats_roster(&self) -> bool {
+        let is_covered = |fault: &Fault| Fault::LOSING_WRITES.contains(fault);
         let is_distant = self.round_trip > MAX_ROSTER_ROUND_TRIP || self.rate.is_some();
         is_distant || !self.others.iter().all(is_covered)
     }

@@ -7,6 +7,7 @@ mod crowd;
 mod data_loss_plan;
 mod draw;
 mod environment;
+mod failover_plan;
 mod grace;
 mod grace_plan;
 mod journal;
@@ -122,6 +123,14 @@ fn no_loss_of_data_gives_two_holders_by_default() {
     let simulation = Simulation::new(|seed| run::run(data_loss_plan::new(seed)));
     run_seeds(&simulation, DATA_LOSS_SEEDS, 1, |seed| {
         format!("{:?}", data_loss_plan::topology(seed))
+    });
+}
+
+#[test]
+fn no_failover_gives_two_holders_by_default() {
+    let simulation = Simulation::new(|seed| run::run(failover_plan::new(seed)));
+    run_seeds(&simulation, DATA_LOSS_SEEDS, 1, |seed| {
+        format!("{:?}", failover_plan::topology(seed))
     });
 }
 

@@ -10,8 +10,8 @@ use super::plan::{CONNECT_TIMEOUT, Plan};
 use crate::world::{ConnectionInfo, wire};
 
 const INTERVAL: Duration = Duration::from_millis(500);
-/// For commands, renewals and notifications, and one that reads a cluster's slot map.
-const MAX_CONNECTIONS_PER_SERVER: usize = 4;
+/// For commands, renewals and notifications, one that reads a cluster's slot map, and the further dial of an active client.
+const MAX_CONNECTIONS_PER_SERVER: usize = 5;
 /// The bytes of as many ordinary requests as a client ever has in flight.
 const MAX_WINDOW: usize = 1024 * 300;
 
