@@ -8,6 +8,8 @@ mod contender;
 mod cores;
 #[cfg(feature = "rivals")]
 mod counts;
+#[cfg(feature = "masters")]
+mod failovers;
 mod figures;
 mod hand_over;
 mod idle;
@@ -181,6 +183,13 @@ enum What {
         #[arg(long)]
         page: Option<PathBuf>,
     },
+    /// Measure for how long a failover or the loss of a replica pauses new locks.
+    #[cfg(feature = "masters")]
+    Failovers {
+        /// Replace the "Failovers" section of this Markdown file with the results.
+        #[arg(long)]
+        page: Option<PathBuf>,
+    },
     /// Measure the latency of RedLock, and its contended rate while a server fails.
     #[cfg(feature = "masters")]
     Majority {
@@ -268,6 +277,8 @@ async fn measure(
         What::Masters { page } => (page, "Sentinel and Cluster"),
         #[cfg(feature = "masters")]
         What::Majority { page } => (page, "RedLock"),
+        #[cfg(feature = "masters")]
+        What::Failovers { page } => (page, "Failovers"),
         _ => (&None, ""),
     };
     if let Some(page) = page {
@@ -346,6 +357,8 @@ async fn run_scenarios(what: &What, run: &Run, report: &mut Report) -> Result<()
         What::Masters { .. } => masters::measure(run, report).await,
         #[cfg(feature = "masters")]
         What::Majority { .. } => majority::measure(run, report).await,
+        #[cfg(feature = "masters")]
+        What::Failovers { .. } => failovers::measure(run, report).await,
         #[cfg(feature = "rivals")]
         What::Workload { .. } => unreachable!("a child process has no report"),
         What::Drive | What::Read { .. } | What::Contend { .. } => {

@@ -22,6 +22,7 @@ const LONG_ROUND_TRIP: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy)]
 enum Setup {
     Default,
+    Off,
     Protected,
     Rslock,
 }
@@ -57,11 +58,12 @@ impl Workload {
 }
 
 impl Setup {
-    const ALL: [Self; 3] = [Self::Default, Self::Protected, Self::Rslock];
+    const ALL: [Self; 4] = [Self::Default, Self::Off, Self::Protected, Self::Rslock];
 
     fn label(self) -> &'static str {
         match self {
             Self::Default => "`Mutex`",
+            Self::Off => "`Mutex` with `off`",
             Self::Protected => "protected `Mutex`",
             Self::Rslock => "rslock",
         }
@@ -77,6 +79,7 @@ impl Setup {
         let builder = Client::builder().ttl(LONGEST_LEASE);
         let builder = match self {
             Self::Default => builder,
+            Self::Off => builder.failover_grace_off(),
             Self::Protected => builder.replicas(1).failover_grace(LONGEST_LEASE),
             Self::Rslock => {
                 let manager = LockManager::new(vec![url]);

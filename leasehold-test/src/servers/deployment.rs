@@ -60,7 +60,8 @@ impl Deployment {
         }
     }
 
-    fn server(&mut self, index: usize) -> &mut Server {
+    /// Returns the server with this index.
+    pub fn server(&mut self, index: usize) -> &mut Server {
         match self {
             Self::Group(group) => &mut group.servers[index],
             Self::Cluster(cluster) => &mut cluster.servers[index],
