@@ -27,6 +27,7 @@ await() { until "$@"; do [ -e job ] || exit; (sleep 0.01); done; }
 press() { echo >> presses; }
 field() { cut -d' ' -f$1 /proc/$2/stat; }
 stopped() { [ "$(field 3 $(cat $1))" = T ]; }
+asleep() { [ "$(field 3 $1)" = S ]; }
 gone() { ! field 3 $(cat $1) | grep -qv Z; }
 lock_state() { if $TRY true; then say free; else say held; fi; }
 ready() { echo $$ > pid; }

@@ -253,7 +253,8 @@ pub(super) const ALL: &[Situation] = &[
     },
     Situation {
         name: "timeout",
-        caller: "timeout 60 $LOCK sh job & started; kill -ALRM $!; wait $!; say $?
+        // If the signal arrives before `timeout` has returned from `fork`, it exits without its child.
+        caller: "timeout 60 $LOCK sh job & started; await asleep $!; kill -ALRM $!; wait $!; say $?
             await gone pid",
         job: "idle",
         keys: None,
