@@ -125,10 +125,13 @@ async fn assert_safe(scenario: &str, store: Store, nemesis: Nemesis) {
 /// Violations allowed when the store loses writes: held locks disappear and released ones reappear.
 const ALLOWED_IF_BROKEN: [&str; 5] = ["timers", "lost", "overlaps", "zombies", "counts"];
 
-/// Runs a scenario that rarely breaks mutual exclusion. Fencing must still reject stale writes.
-async fn assert_fenced(scenario: &str, store: Store, nemesis: Nemesis) {
+/// Violations allowed when the store loses writes, and the holders restore their locks.
+const ALLOWED_IF_RESTORED: [&str; 4] = ["timers", "lost", "zombies", "counts"];
+
+/// Runs a scenario that can lose acknowledged writes, but must preserve mutual exclusion.
+async fn assert_exclusive(scenario: &str, store: Store, nemesis: Nemesis) {
     let verdict = run(scenario, store, TTL, nemesis).await;
-    assert_only(scenario, &verdict, &ALLOWED_IF_BROKEN);
+    assert_only(scenario, &verdict, &ALLOWED_IF_RESTORED);
 }
 
 /// Runs a scenario until it breaks mutual exclusion. Fencing must still reject stale writes.
@@ -152,16 +155,14 @@ async fn assert_broken_with(
     assert_only(scenario, &verdict, &ALLOWED_IF_BROKEN);
 }
 
-/// Runs a scenario that must lose acknowledged writes. Overlapping holds are rare, because all
-/// clients learn of the new master at the same time.
+/// Like [`assert_exclusive`], for a fault that must lose acknowledged writes.
 async fn assert_loses_writes(scenario: &str, store: Store, nemesis: Nemesis) {
-    let scenario = &format!("broken: {scenario}");
     let verdict = run(scenario, store, TTL, nemesis).await;
     assert!(
         !verdict.found_by("counts").is_empty(),
         "{scenario}: {verdict}"
     );
-    assert_only(scenario, &verdict, &ALLOWED_IF_BROKEN);
+    assert_only(scenario, &verdict, &ALLOWED_IF_RESTORED);
 }
 
 /// Redisson: `RedissonLockTest` (`testConcurrencyLoop_MultiInstance`).
@@ -322,6 +323,17 @@ async fn a_restart_with_every_write_synced_is_safe() {
 }
 
 #[tokio::test]
+async fn a_restart_without_persistence_keeps_locks_exclusive() {
+    let nemesis = Nemesis::RestartServer;
+    assert_exclusive("restart, no persistence", server(&[]).await, nemesis).await;
+}
+
+#[tokio::test]
+async fn flushing_the_server_keeps_locks_exclusive() {
+    assert_exclusive("server flushed", server(&[]).await, Nemesis::Flush).await;
+}
+
+#[tokio::test]
 async fn a_restart_without_persistence_breaks_exclusion_if_the_protection_is_off() {
     let store = server(&[]).await;
     assert_broken_with(
@@ -410,23 +422,23 @@ async fn slot_migration_is_safe() {
 }
 
 #[tokio::test]
-async fn killing_a_master_does_not_break_fencing() {
+async fn killing_a_master_keeps_locks_exclusive() {
     let nemesis = Nemesis::KillMaster;
-    assert_fenced("master-replica: master killed", pair().await, nemesis).await;
-    assert_fenced("Sentinel: master killed", sentinel().await, nemesis).await;
-    assert_fenced("Cluster: master killed", cluster().await, nemesis).await;
+    assert_exclusive("master-replica: master killed", pair().await, nemesis).await;
+    assert_exclusive("Sentinel: master killed", sentinel().await, nemesis).await;
+    assert_exclusive("Cluster: master killed", cluster().await, nemesis).await;
 }
 
 #[tokio::test]
-async fn pausing_a_master_does_not_break_fencing() {
+async fn pausing_a_master_keeps_locks_exclusive() {
     let nemesis = Nemesis::PauseMaster;
-    assert_fenced("Sentinel: master paused", sentinel().await, nemesis).await;
-    assert_fenced("Cluster: master paused", cluster().await, nemesis).await;
+    assert_exclusive("Sentinel: master paused", sentinel().await, nemesis).await;
+    assert_exclusive("Cluster: master paused", cluster().await, nemesis).await;
 }
 
 #[tokio::test]
-async fn a_manual_sentinel_failover_does_not_break_fencing() {
-    assert_fenced(
+async fn a_manual_sentinel_failover_keeps_locks_exclusive() {
+    assert_exclusive(
         "Sentinel: manual failover",
         sentinel().await,
         Nemesis::ManualFailover,
@@ -436,7 +448,7 @@ async fn a_manual_sentinel_failover_does_not_break_fencing() {
 
 /// The replica misses the last 300 ms of writes before it is promoted.
 #[tokio::test]
-async fn promoting_a_lagging_replica_breaks_exclusion() {
+async fn promoting_a_lagging_replica_breaks_exclusion_only_if_the_protection_is_off() {
     let nemesis = Nemesis::LossyFailover(Duration::from_millis(300));
     assert_broken_with(
         Protection::Off,
@@ -445,6 +457,7 @@ async fn promoting_a_lagging_replica_breaks_exclusion() {
         nemesis,
     )
     .await;
+    assert_loses_writes("master-replica: lagging replica", pair().await, nemesis).await;
     assert_loses_writes("Sentinel: lagging replica", sentinel().await, nemesis).await;
     assert_loses_writes("Cluster: lagging replica", cluster().await, nemesis).await;
 }
