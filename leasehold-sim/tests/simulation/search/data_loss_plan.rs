@@ -17,16 +17,20 @@ pub(super) fn topology(seed: u64) -> Topology {
     TOPOLOGIES[usize::try_from(seed).unwrap() % TOPOLOGIES.len()]
 }
 
-/// Returns a plan with contention. Most have no fault of a client, which would excuse two holders.
-pub(super) fn new(seed: u64) -> Plan {
-    let mut plan = Plan::any(seed, topology(seed));
+/// Adds contention to `plan`. Most plans keep no fault of a client, which could excuse two holders.
+pub(super) fn add_contention(plan: &mut Plan) {
     plan.hosts = plan.hosts.max(2);
     plan.crowd = plan.crowd.min(300);
-    plan.is_durable &= one_in(2);
-    add_work(&mut plan);
+    add_work(plan);
     if !one_in(4) {
         plan.client_faults.clear();
     }
+}
+
+pub(super) fn new(seed: u64) -> Plan {
+    let mut plan = Plan::any(seed, topology(seed));
+    plan.is_durable &= one_in(2);
+    add_contention(&mut plan);
     let mut faults = vec![ServerFault::FlushAll, ServerFault::Evict];
     if plan.topology == Topology::Standalone {
         faults.extend([ServerFault::Restart, ServerFault::RestartFromSnapshot]);

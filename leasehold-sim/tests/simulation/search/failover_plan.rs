@@ -1,7 +1,7 @@
 //! What a seed chooses in the search for failovers under the default settings.
 
-use super::draw::{one_in, one_of, some_of};
-use super::grace_plan::add_work;
+use super::data_loss_plan::add_contention;
+use super::draw::{one_of, some_of};
 use super::plan::{Plan, ServerFault};
 use crate::world::deployment::Topology;
 
@@ -17,17 +17,11 @@ pub(super) fn topology(seed: u64) -> Topology {
     TOPOLOGIES[usize::try_from(seed).unwrap() % TOPOLOGIES.len()]
 }
 
-/// Returns a plan with contention. Most have no fault of a client, which could excuse two holders.
 pub(super) fn new(seed: u64) -> Plan {
     use ServerFault::{CutOffMaster, Failover, Pause, Restart, SecondMaster, Switchover};
     let mut plan = Plan::any(seed, topology(seed));
-    plan.hosts = plan.hosts.max(2);
-    plan.crowd = plan.crowd.min(300);
     plan.waits_for_replica = false;
-    add_work(&mut plan);
-    if !one_in(4) {
-        plan.client_faults.clear();
-    }
+    add_contention(&mut plan);
     let faults: &[_] = match plan.topology {
         Topology::MovingAddress => &[Failover, SecondMaster],
         Topology::HostList => &[Failover, Switchover, Restart],
