@@ -43,8 +43,9 @@ impl GraceStatus<'_> {
     pub(in crate::store) fn is_checking(self, name: &Name) -> bool {
         let store = self.0.get().ok();
         let topology = store.as_ref().and_then(|store| store.discovery.get());
+        let is_checking = |node: &Node| node.roster().is_some_and(|it| it.is_checking());
         topology.is_some_and(|it| {
-            it.with_node(it.route(|| Some(name.as_str())), Node::is_checking) == Some(true)
+            it.with_node(it.route(|| Some(name.as_str())), is_checking) == Some(true)
         })
     }
 

@@ -93,14 +93,11 @@ impl Roster {
 
     /// Completes once the replies of the master count only with the evidence of a new connection.
     pub(in crate::store::redis) async fn needs_dial(&self) {
-        let is_needed = || {
+        self.until(|| {
             let standing = &self.state.lock().standing;
             standing.evidence() == Evidence::Dial && standing.is_in_doubt()
-        };
-        let mut changed = self.changed.subscribe();
-        while !is_needed() {
-            let _ = changed.changed().await;
-        }
+        })
+        .await;
     }
 
     /// Returns `true` if the master has this replication ID, or was promoted from the one that has it.
@@ -138,7 +135,7 @@ impl Roster {
     /// The entry lapses anyway, but a promoted replica would wait for it. The client therefore allows the time of a
     /// planned failover if the master has a replica.
     pub(in crate::store::redis) async fn depart(&self, deadline: Timestamp) {
-        let (mut changed, now) = (self.changed.subscribe(), Clock::Boot.now());
+        let now = Clock::Boot.now();
         let patience = {
             let state = &mut *self.state.lock();
             state.has_departed = true;
@@ -152,13 +149,17 @@ impl Roster {
             }
         };
         self.wanted.notify_one();
-        let has_left = async {
-            while self.is_active() {
-                let _ = changed.changed().await;
-            }
-        };
+        let has_left = self.until(|| !self.is_active());
         Clock::Boot
             .timeout_at(deadline.min(now.after(patience)), has_left)
             .await;
+    }
+
+    /// Waits until a `condition` holds that depends on the state.
+    async fn until(&self, condition: impl Fn() -> bool) {
+        let mut changed = self.changed.subscribe();
+        while !condition() {
+            let _ = changed.changed().await;
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Applies the [rules of the roster](crate::model::roster) to the requests for one master.
 //!
-//! This file has what requests call. They never change what the client knows of the roster, but only
-//! compare their replies with it. The master's supervisor runs [`readings`] and the checks.
+//! This file has what requests call. They compare their replies with the latest reading, and ask for a new
+//! one if that does not decide. The master's supervisor runs [`readings`] and the checks.
 
 mod admin;
 mod failover;

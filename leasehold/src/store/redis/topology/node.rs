@@ -172,11 +172,6 @@ impl Node {
         self.roster.as_ref()
     }
 
-    /// Returns `true` while the client checks its holds on this master.
-    pub(crate) fn is_checking(&self) -> bool {
-        self.roster.as_ref().is_some_and(|it| it.is_checking())
-    }
-
     /// Returns `true` if the latest attempt to connect failed.
     pub(crate) fn is_down(&self) -> bool {
         self.failed_attempt_at().is_some()
