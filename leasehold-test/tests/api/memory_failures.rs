@@ -113,3 +113,13 @@ async fn a_job_follows_the_date_that_was_set() {
         assert_eq!(start.unwrap(), UNIX_EPOCH + day * days);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_grant_that_is_read_after_a_loss_of_data_does_not_count() {
+    let (memory, client) = store();
+    leasehold::testing::meanwhile(&client, move || memory.lose_data()).unwrap();
+    let mutex = client.mutex("m");
+    let guard = mutex.lock().await.unwrap();
+    assert!(mutex.is_locked().await.unwrap());
+    guard.release().await.unwrap();
+}

@@ -6,6 +6,7 @@ use leasehold_sim::{Client, Error};
 
 use super::{Loss, OLD_ACL, USUAL_PAUSE, connect, is_busy, lock, restart, time_to_lock};
 use crate::scenarios::support::{App, millis, secs};
+use crate::world::deployment::{Deployment, Topology};
 use crate::world::link::Effect;
 use crate::world::runner::simulate;
 use crate::world::server::{DURABLE, Server};
@@ -354,5 +355,20 @@ fn a_lost_guard_delays_new_locks_after_a_second_flush_too() {
         let take = async { (lock(&rival, "lock:x").await, now()).1 };
         let (dropped_at, taken_at) = tokio::join!(work, take);
         assert!((dropped_at..dropped_at + USUAL_PAUSE).contains(&taken_at));
+    });
+}
+
+#[test]
+fn a_lock_is_restored_on_a_master_that_its_holder_has_not_used_before() {
+    simulate(async {
+        let servers = Deployment::with_shards(2, Topology::Cluster, "").await;
+        let builder = Client::builder().key_tracking(false);
+        let holder = App::connect(builder, &servers.urls()[0]).await;
+        let guard = lock(&holder, "lock").await;
+        servers.migrate("lock", millis(1)).await;
+        let (target, _) = servers.masters_by_owner("lock").await;
+        Loss::FlushAll.inject(target).await;
+        sleep(secs(40)).await;
+        guard.release().await.unwrap();
     });
 }

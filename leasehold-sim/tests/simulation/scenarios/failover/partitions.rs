@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use leasehold_sim::Client;
+use leasehold_sim::Wire;
 use leasehold_sim::sim::dns::{self, Behavior};
 use leasehold_sim::sim::time::{now, sleep};
 
@@ -218,11 +219,14 @@ fn a_client_that_was_stopped_through_a_failover_gets_no_lock_from_the_old_master
     simulate(async {
         let shard = Shard::start(Topology::MovingAddress, 1).await;
         let (stopped, rival) = (shard.connect().await, shard.connect().await);
-        let mutex = |name| stopped.client.mutex(name).ttl(secs(100));
+        let mutex = |name| stopped.client.mutex(name).wire(Wire::Plain).ttl(secs(100));
         let _active = mutex("lock:other").lock().await.unwrap();
         let stop = stopped.host.pause();
         shard.servers.promote(shard.replicas[0]).await;
         let guard = lock(&rival, LOCK).await;
+        // The next reading then takes two round trips, and the acquire only one.
+        let () = shard.master.query(&["SCRIPT", "FLUSH"]).await;
+        let _distance = stopped.impair(Effect::Delay(secs(1) / 10));
         drop(stop);
         assert!(!matches!(mutex(LOCK).try_lock().await, Ok(Some(_))));
         guard.release().await.unwrap();
