@@ -33,7 +33,7 @@ use crate::op::Operation;
 use crate::op::count::IDEMPOTENCY_TTL;
 use crate::store::recovery::{RecoveryDir, RecoveryFile};
 use crate::store::url::StoreUrl;
-use crate::store::{Purpose, SharedClientInfo, Store};
+use crate::store::{EventHandler, Purpose, SharedClientInfo, Store};
 use crate::telemetry::{HAS_METRICS, MetricLabel};
 
 /// How long a detached request is retried. Stores keep its idempotency key for twice as long.
@@ -129,6 +129,7 @@ impl Engine {
         let detector = ShutdownDetector {
             shared: Arc::downgrade(&shared),
             watchdog: Arc::downgrade(&watchdog),
+            subscriptions: Arc::downgrade(&subscriptions),
         };
         let mut alive = shared.alive.subscribe();
         shared.reaper.spawn(async move {
@@ -146,7 +147,7 @@ impl Engine {
         Arc::new(Self {
             restorer: config
                 .restores_locks
-                .then(|| Restorer::new(&shared, &watchdog, &subscriptions)),
+                .then(|| Restorer::new(config.id, &shared, &watchdog, &subscriptions)),
             watchdog,
             heartbeats,
             recovery: config.recovery.map(|files| Recovery::start(&shared, files)),
@@ -364,6 +365,7 @@ async fn serve_waiters(heartbeats: Arc<Heartbeats>, stalls: Arc<StallMonitor>, w
 struct ShutdownDetector {
     shared: Weak<Shared>,
     watchdog: Weak<Watchdog>,
+    subscriptions: Weak<Subscriptions>,
 }
 
 impl Drop for ShutdownDetector {
@@ -376,7 +378,8 @@ impl Drop for ShutdownDetector {
                 && let Some(watchdog) = self.watchdog.upgrade()
             {
                 let _closing = disconnect_after_close(&shared, watchdog.holds());
-                drop(Departure::of(&shared));
+                let holder = self.subscriptions.upgrade().and_then(|it| it.holder());
+                drop(Departure::of(&shared, holder));
             }
             Arc::clone(&shared.reaper.exit).on_shutdown();
         }
@@ -387,7 +390,7 @@ impl Drop for Engine {
     fn drop(&mut self) {
         let reason = ShutdownReason::LastHandleDropped;
         if self.shared.shutdown.trigger(reason, &self.shared.store)
-            && let Some(departure) = Departure::of(&self.shared)
+            && let Some(departure) = Departure::of(&self.shared, self.subscriptions.holder())
         {
             self.shared.reaper.spawn(departure.run());
         }

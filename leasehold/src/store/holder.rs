@@ -19,6 +19,9 @@ pub(crate) trait Holder: Send + Sync {
     /// Keeps the holds with these IDs from being restored.
     fn on_force_unlock(&self, ids: &[HoldId]);
 
+    /// Tells the client that a master has a replica, so that a failover can undo its releases.
+    fn on_replica(&self);
+
     /// Checks the holds for which [`Store::is_checking`](super::Store::is_checking) returns `true`.
     fn check(
         self: Arc<Self>,

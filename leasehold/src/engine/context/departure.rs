@@ -10,20 +10,35 @@ use super::exit::Awaited;
 use super::reaper::InFlightGuard;
 use super::shared::Shared;
 use crate::model::Timestamp;
+use crate::store::Holder;
 
 /// Dropping it before [`Departure::run`] has finished moves the work to the renewal thread.
-pub(crate) struct Departure(Option<(Arc<Shared>, InFlightGuard)>);
+pub(crate) struct Departure(Option<Leaving>);
+
+struct Leaving {
+    shared: Arc<Shared>,
+    /// A closed client disconnects once nothing is in flight.
+    _in_flight: InFlightGuard,
+    /// Outlives the engine, so that it can repeat its releases after a failover.
+    _holder: Option<Arc<dyn Holder>>,
+}
 
 impl Departure {
     /// Returns `None` unless the client is in a roster.
-    pub(crate) fn of(shared: &Arc<Shared>) -> Option<Self> {
+    pub(crate) fn of(shared: &Arc<Shared>, holder: Option<Arc<dyn Holder>>) -> Option<Self> {
         let is_active = shared.store.grace()?.is_active();
-        is_active.then(|| Self(Some((Arc::clone(shared), shared.reaper.in_flight()))))
+        is_active.then(|| {
+            Self(Some(Leaving {
+                shared: Arc::clone(shared),
+                _in_flight: shared.reaper.in_flight(),
+                _holder: holder,
+            }))
+        })
     }
 
     pub(crate) async fn run(mut self) {
-        if let Some((shared, _)) = &self.0 {
-            depart(shared, Timestamp::NEVER).await;
+        if let Some(leaving) = &self.0 {
+            depart(&leaving.shared, Timestamp::NEVER).await;
         }
         self.0 = None;
     }
@@ -31,17 +46,16 @@ impl Departure {
 
 impl Drop for Departure {
     fn drop(&mut self) {
-        let Some((shared, in_flight)) = self.0.take() else {
+        let Some(leaving) = self.0.take() else {
             return;
         };
-        let Some(runtime) = shared.store.renewal_runtime() else {
+        let Some(runtime) = leaving.shared.store.renewal_runtime() else {
             return;
         };
-        Arc::clone(&shared.reaper.exit).wait_for(Awaited::Departure, |exit| {
+        Arc::clone(&leaving.shared.reaper.exit).wait_for(Awaited::Departure, |exit| {
             let future = async move {
-                depart(&shared, Timestamp::NEVER).await;
-                // A closed client disconnects once nothing is in flight.
-                drop(in_flight);
+                depart(&leaving.shared, Timestamp::NEVER).await;
+                drop(leaving);
                 let _ = exit.send(Ok(()));
             };
             runtime.spawn(future.boxed());

@@ -2,13 +2,14 @@
 //!
 //! The store decides when to do so, by the [rules of the roster](crate::model::roster).
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
 use super::granted::Hold;
+use super::recent_releases::RecentReleases;
 use super::watchdog::{Watchdog, renewal};
 use crate::engine::context::shared::Shared;
 use crate::engine::send::dispatch;
@@ -32,6 +33,7 @@ const RETRY_TIME: Duration = Duration::from_millis(1500);
 const MAX_LOST_GUARD_TIME: Duration = Duration::from_secs(30);
 
 pub(crate) struct Restorer {
+    client: ClientId,
     shared: Arc<Shared>,
     watchdog: Arc<Watchdog>,
     subscriptions: Arc<Subscriptions>,
@@ -39,6 +41,8 @@ pub(crate) struct Restorer {
     new_era_at: AtomicU64,
     /// The holds that checks have lost, and until when each may delay other clients.
     lost: Mutex<Vec<(Arc<Hold>, Timestamp)>>,
+    /// Exists once the client has seen a replica.
+    releases: OnceLock<Arc<RecentReleases>>,
 }
 
 /// The result of one attempt to write a hold again.
@@ -74,6 +78,10 @@ impl Holder for Restorer {
         }
     }
 
+    fn on_replica(&self) {
+        self.releases.get_or_init(Arc::default);
+    }
+
     fn check(
         self: Arc<Self>,
         restore: Restore,
@@ -85,16 +93,19 @@ impl Holder for Restorer {
 
 impl Restorer {
     pub(in crate::engine) fn new(
+        client: ClientId,
         shared: &Arc<Shared>,
         watchdog: &Arc<Watchdog>,
         subscriptions: &Arc<Subscriptions>,
     ) -> Arc<Self> {
         let restorer = Arc::new(Self {
+            client,
             shared: Arc::clone(shared),
             watchdog: Arc::clone(watchdog),
             subscriptions: Arc::clone(subscriptions),
             new_era_at: AtomicU64::new(0),
             lost: Mutex::default(),
+            releases: OnceLock::new(),
         });
         subscriptions.set_holder(Arc::<Self>::downgrade(&restorer));
         restorer
@@ -106,11 +117,17 @@ impl Restorer {
         self.new_era_at.load(Ordering::SeqCst) > millis(sent_at.since_origin())
     }
 
+    /// Returns where a release must be recorded, if a failover can undo it.
+    pub(in crate::engine) fn releases(&self) -> Option<Arc<RecentReleases>> {
+        self.releases.get().cloned()
+    }
+
     async fn run(&self, restore: Restore, may_follow_restart: bool) -> Checked {
         let Shared { store, clock, .. } = &*self.shared;
         if may_follow_restart {
             self.new_era_at
                 .store(millis(clock.now().since_origin()) + 1, Ordering::SeqCst);
+            self.repeat_releases().await;
         }
         let mut holds = self.watchdog.holds();
         holds.retain(|hold| !hold.spec.settings.is_vote && store.is_checking(hold.name()));
@@ -145,6 +162,16 @@ impl Restorer {
             self.subscriptions.on_event(Event::Reconnected);
         }
         found
+    }
+
+    /// Frees the locks that the server has kept because it has missed their release.
+    async fn repeat_releases(&self) {
+        let store = &self.shared.store;
+        let mut specs = self.releases().map(|it| it.all()).unwrap_or_default();
+        // Another library may use the ID of an adopted hold again.
+        specs.retain(|it| ClientId::of(&it.id) == Some(self.client) && store.is_checking(&it.name));
+        let release = |spec| dispatch::release(store, spec, self.options());
+        join_all(specs.iter().map(release).collect()).await;
     }
 
     fn lose(&self, hold: &Hold) {

@@ -69,7 +69,7 @@ pub(in crate::engine) fn roll_back(
     releasing: Option<Arc<Releasing>>,
 ) {
     let ttl = spec.initial_ttl();
-    let release = Release::rollback(&engine.shared, &spec);
+    let release = Release::rollback(engine, &spec);
     let spec = Spec::Requested(Box::new(spec));
     BackgroundRelease::new(engine, spec, ttl, releasing).start(engine, release);
 }

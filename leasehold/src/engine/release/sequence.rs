@@ -15,6 +15,7 @@ use super::hand_off::HandOff;
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
 use crate::engine::hold::quorum_loss::{QuorumLoss, report_loss};
+use crate::engine::hold::recent_releases::RecentReleases;
 use crate::engine::owner::state::Releasing;
 use crate::engine::send::{custody, dispatch};
 use crate::engine::spec::hold::HoldSpec;
@@ -42,6 +43,7 @@ pub(in crate::engine) struct Release {
     target: Target,
     hand_off: Option<HandOff>,
     quorum: Option<Arc<QuorumLoss>>,
+    recent: Option<Arc<RecentReleases>>,
     /// An earlier request may have freed the hold while its lease was valid.
     may_have_freed: AtomicBool,
     outcome: ReleaseOutcome,
@@ -74,12 +76,7 @@ impl Release {
             hand_off: HandOff::begin(engine, hold, now),
             quorum: hold.quorum(),
             may_have_freed: hold.release_has_begun.swap(true, Ordering::Relaxed).into(),
-            ..Self::new(
-                &engine.shared,
-                &hold.spec,
-                by,
-                Target::Hold(hold.deadline()),
-            )
+            ..Self::new(engine, &hold.spec, by, Target::Hold(hold.deadline()))
         })
     }
 
@@ -87,27 +84,23 @@ impl Release {
     pub(super) fn after_loss(engine: &Engine, hold: &Hold, now: Timestamp) -> Self {
         Self {
             hand_off: HandOff::begin(engine, hold, now),
-            ..Self::new(
-                &engine.shared,
-                &hold.spec,
-                ReleasedBy::Reaper,
-                Target::LostHold,
-            )
+            ..Self::new(engine, &hold.spec, ReleasedBy::Reaper, Target::LostHold)
         }
     }
 
     /// Begins to undo an acquire request.
-    pub(super) fn rollback(shared: &Shared, spec: &HoldSpec) -> Self {
-        Self::new(shared, spec, ReleasedBy::Reaper, Target::Request)
+    pub(super) fn rollback(engine: &Engine, spec: &HoldSpec) -> Self {
+        Self::new(engine, spec, ReleasedBy::Reaper, Target::Request)
     }
 
-    fn new(shared: &Shared, spec: &HoldSpec, by: ReleasedBy, target: Target) -> Self {
+    fn new(engine: &Engine, spec: &HoldSpec, by: ReleasedBy, target: Target) -> Self {
         Self {
-            span: shared.telemetry.release_span(&spec.name, &spec.id),
+            span: engine.shared.telemetry.release_span(&spec.name, &spec.id),
             by,
             target,
             hand_off: None,
             quorum: None,
+            recent: engine.restorer.as_ref().and_then(|it| it.releases()),
             may_have_freed: AtomicBool::new(false),
             outcome: ReleaseOutcome::Unconfirmed,
         }
@@ -223,6 +216,9 @@ impl Release {
         if is_complete {
             spec.unregister();
             custody::on_release(shared, spec);
+            if let Some(recent) = &self.recent {
+                recent.record(spec, shared.clock);
+            }
         }
         is_complete
     }

@@ -3,6 +3,7 @@
 mod crashes;
 mod partitions;
 mod planned;
+mod releases;
 mod replicas;
 
 use std::time::Duration;

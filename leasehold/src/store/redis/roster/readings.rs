@@ -35,7 +35,7 @@ enum Step {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Action {
     Read,
-    /// The script also deletes the entry, unless the master has just lost a replica.
+    /// The script also deletes the entry, unless the client has yet to follow a failover.
     Leave,
 }
 
@@ -318,8 +318,13 @@ impl Roster {
         reply
             .awaited
             .retain(|it| *it != self.settings.client.to_string());
-        if let Some(holder) = self.events.holder().filter(|_| !reply.unlocked.is_empty()) {
-            holder.on_force_unlock(&reply.unlocked);
+        if let Some(holder) = self.events.holder() {
+            if !reply.unlocked.is_empty() {
+                holder.on_force_unlock(&reply.unlocked);
+            }
+            if reply.replicas.expected > 0 {
+                holder.on_replica();
+            }
         }
         let (state, connection) = (&mut *self.state.lock(), session.connection());
         state.failure = None;

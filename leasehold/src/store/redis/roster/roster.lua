@@ -44,7 +44,7 @@ local function field(section, name)
     return value and not string.find(value, '^0*$') and value or nil
 end
 
--- The state is a list of NAME=VALUE. A name that ends in `_id` has a text, and any other a number.
+-- The state is a list of NAME=VALUE. The value is a string if the name ends in `_id`, and otherwise a number.
 local function load_state()
     local state = {}
     for name, value in string.gmatch(redis.call('hget', roster, 'state') or '', '([%w_]+)=(%S+)') do
@@ -287,7 +287,8 @@ end
 -- replicas     the number of replicas that its master has lately had
 -- is_confirmed 1 if it has evidence that this master has not been replaced
 -- has_grace    1 if a failover grace covers its leases on a replaced master
--- Returns true if the client should not leave yet, because it may have to follow a failover.
+-- Returns true if the client should not leave yet, because it may have to follow a failover, or to repeat its releases
+-- after one.
 local function read(node, lease, checked, owed, ends, was_evicted, report_at, report_size, report_left, listed_in, listed,
                     replicas, is_confirmed, has_grace)
     local run_id, replication = field(info('server'), 'run_id'), info('replication')
@@ -346,7 +347,8 @@ local function read(node, lease, checked, owed, ends, was_evicted, report_at, re
     end
     state.read_at = now
     save_state()
-    return has_grace ~= '1' and is_open and now < state.doubted_at + USUAL_PAUSE
+    local may_be_replaced = is_open and now < state.doubted_at + USUAL_PAUSE
+    return has_grace ~= '1' and (may_be_replaced or returns and state.promoted > 0)
 end
 
 if action == 'peek' then

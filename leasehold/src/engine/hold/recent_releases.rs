@@ -1,0 +1,41 @@
+//! The latest releases of a client, which a promoted replica may lack.
+
+use std::collections::VecDeque;
+
+use crate::engine::spec::hold::HoldSpec;
+use crate::model::Timestamp;
+use crate::store::Clock;
+use crate::sync::Mutex;
+
+/// Limits the memory, and the requests after a failover.
+const MAX_RELEASES: usize = 4096;
+
+/// Each release with the time at which its key would have expired.
+#[derive(Default)]
+pub(in crate::engine) struct RecentReleases(Mutex<VecDeque<(HoldSpec, Timestamp)>>);
+
+impl RecentReleases {
+    /// Records a release that the store has confirmed.
+    pub(in crate::engine) fn record(&self, spec: &HoldSpec, clock: Clock) {
+        let ttl = spec.initial_ttl();
+        if spec.lease(ttl, false).is_none() {
+            return;
+        }
+        // A commit may be lost with its release, so the next holder must find the value abandoned.
+        let spec = HoldSpec {
+            value: None,
+            file: None,
+            entry: None,
+            ..spec.clone()
+        };
+        let (mut list, now) = (self.0.lock(), clock.now());
+        while list.len() == MAX_RELEASES || list.front().is_some_and(|(_, end)| *end <= now) {
+            list.pop_front();
+        }
+        list.push_back((spec, now.after(ttl.as_duration())));
+    }
+
+    pub(in crate::engine) fn all(&self) -> Vec<HoldSpec> {
+        self.0.lock().iter().map(|(spec, _)| spec.clone()).collect()
+    }
+}
