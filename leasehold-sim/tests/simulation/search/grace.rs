@@ -8,15 +8,18 @@ use leasehold_sim::sim::time::{now, sleep, timeout};
 use leasehold_test::history::event::{ANY, nanos};
 use leasehold_test::history::{Event, EventKind, History};
 
-use super::journal::{self, Fault, Journal};
+use super::journal::{self, Fault, Injected, Journal};
 use super::plan::Plan;
 use super::worker::Shared;
+use crate::world::link::Effect;
 use crate::world::marker;
 use crate::world::runner::fail;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The marker and the timers round to milliseconds.
 const ROUNDING: Duration = Duration::from_millis(2);
+/// The manual's limit for a pause is a dead client's lease plus this.
+const REACH: Duration = Duration::from_secs(10);
 
 /// Records the eras of all servers until it is canceled.
 pub(super) async fn watch(shared: &Shared) {
@@ -61,6 +64,32 @@ pub(super) fn spans(
 ) -> impl Iterator<Item = RangeInclusive<Duration>> {
     let eras = journal.eras.iter();
     eras.map(|era| era.start..=era.start + plan.grace() + ROUNDING)
+        .chain(waits_for_absent_clients(plan, journal))
+}
+
+/// Returns the times in which a new master waits by default for a client that is dead, stopped or cut off.
+fn waits_for_absent_clients(
+    plan: &Plan,
+    journal: &Journal,
+) -> impl Iterator<Item = RangeInclusive<Duration>> {
+    let applies = plan.topology.has_replicas() && !plan.has_grace();
+    let may_replace_master = [
+        Fault::Outage,
+        Fault::Failover,
+        Fault::DataLoss,
+        Fault::SecondMaster,
+    ];
+    let misses = |client: &Injected, server: &Injected| match client.fault {
+        _ if server.end < client.start => false,
+        Fault::Kill => true,
+        Fault::Pause | Fault::Link(Effect::Silence) => server.start <= client.end,
+        _ => false,
+    };
+    let faults = journal.faults.iter();
+    faults
+        .filter(move |it| applies && may_replace_master.contains(&it.fault))
+        .filter(move |it| journal.faults.iter().any(|client| misses(client, it)))
+        .map(|it| it.start..=it.end + plan.longest_ttl() + REACH)
 }
 
 /// Finds the eras that began again, although their master had kept its role and its marker.
