@@ -280,6 +280,17 @@ async fn doctor_says_whether_the_default_covers_a_partition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn doctor_says_that_two_sentinels_cover_no_partition() {
+    let (fixture, mut group) = (&Fixture::local(), Group::start().await);
+    drop(group.sentinels.pop());
+    for sentinel in &group.sentinels {
+        sentinel.query::<u8>(&["SENTINEL", "RESET", "*"]).await;
+    }
+    let report = exec(fixture, &group.url(), "doctor").stdout;
+    assert!(report.contains("has fewer than three"), "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn doctor_advises_no_grace_for_a_red_lock() {
     let (fixture, servers) = (
         &Fixture::local(),

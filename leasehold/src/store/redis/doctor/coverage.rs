@@ -28,7 +28,7 @@ impl Coverage {
             let millis = node
                 .setting("cluster-node-timeout")
                 .and_then(|it| it.parse().ok());
-            millis.is_some_and(|millis: u64| millis > MAX_NODE_TIMEOUT_MILLIS)
+            millis.is_none_or(|millis: u64| millis > MAX_NODE_TIMEOUT_MILLIS)
         };
         match sentinels {
             Some(MIN_WITNESSES..) => Self::Partitions,
@@ -85,7 +85,7 @@ impl Coverage {
                 )),
             ),
             Self::SlowCluster => (
-                "a client that starts in a partition, because cluster-node-timeout exceeds 15000",
+                "a client that starts in a partition, because cluster-node-timeout exceeds 15000 or cannot be read",
                 Some(priced(
                     "set cluster-node-timeout to at most 15000 on every node",
                     "a master that stalls for that long is replaced",

@@ -157,19 +157,19 @@ impl Doctor {
         }
         let timeout = sentinel_timeout.or_else(|| FailureTimeout::of_cluster(&nodes));
         let timeout = timeout.as_ref();
-        let deployment = complete_url.map(|url| Deployment {
-            has_added_sentinels: url != self.url,
-            url,
+        let deployment = Deployment {
+            has_added_sentinels: complete_url.as_ref() != Some(&self.url),
+            url: complete_url,
             masters: diagnosis.masters(),
             nodes: &nodes,
             timeout,
-        });
-        let advice = deployment.map(|it| it.findings(self.protection, default, &reports));
+        };
+        let advice = deployment.findings(self.protection, default, &reports);
         if let Some(first) = reports.first_mut() {
             first.extend(self.skips_tls_verification.then(unverified_tls));
             first.extend(grace::missing_run_id(self.protection, &nodes));
             first.extend(timeout.map(|timeout| timeout.finding(self.protection, &nodes)));
-            first.extend(advice.into_iter().flatten());
+            first.extend(advice);
         }
         Ok(reports)
     }

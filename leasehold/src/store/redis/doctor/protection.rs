@@ -74,8 +74,8 @@ impl GraceSupport {
 
 /// What `doctor` has seen of a deployment.
 pub(super) struct Deployment<'a> {
-    /// The client's URL, with every sentinel that is known.
-    pub(super) url: StoreUrl,
+    /// The client's URL, with every sentinel that is known. `None` if those are too few for a grace.
+    pub(super) url: Option<StoreUrl>,
     pub(super) has_added_sentinels: bool,
     /// The masters that store locks.
     pub(super) masters: Vec<(&'a ServerInfo, GraceSupport)>,
@@ -108,21 +108,21 @@ impl Deployment<'_> {
         let works = !self.masters.is_empty() && supports().all(|it| it.works) && !has(Topic::Role);
         if let Some(default) = default.filter(|_| is_useful && !is_in_use) {
             let masters = Vec::from_iter(self.masters.iter().map(|(master, _)| *master));
-            let lacks_wait = works && !supports().any(|it| it.has_wait);
+            let lacks_wait = !supports().any(|it| it.has_wait);
             return vec![default.finding(client, &masters, self.timeout, (works, lacks_wait))];
         }
-        if !is_useful || !works {
+        let Some(url) = self.url.as_ref().filter(|_| is_useful && works) else {
             return vec![];
-        }
+        };
         let is_missing = is_in_use && !client.has_grace();
         let mut findings = Vec::from_iter(is_missing.then(missing_setting));
         findings.extend(check_default_ttl(client));
-        findings.push(self.advise_url(client, is_in_use));
+        findings.push(self.advise_url(url, client, is_in_use));
         findings.extend(self.check_backlog());
         findings
     }
 
-    fn advise_url(&self, client: Protection, is_in_use: bool) -> Finding {
+    fn advise_url(&self, url: &StoreUrl, client: Protection, is_in_use: bool) -> Finding {
         let has_three_nodes = |(master, support): &(&ServerInfo, GraceSupport)| {
             let shard = Shard::of(master, self.nodes);
             support.has_wait && shard.replicas() == 2 && shard.links().len() == 2
@@ -134,7 +134,7 @@ impl Deployment<'_> {
         // A longer setting may cover the leases of other clients.
         let lock_ttl = least.max(client.ttl).max(Ttl::DEFAULT.as_duration());
         let grace = lock_ttl.max(client.longest_lease.unwrap_or_default());
-        let url = self.url.with_protection(url::Protection {
+        let url = url.with_protection(url::Protection {
             failover_grace: Some(GraceSetting::Explicit(grace)),
             lock_ttl: Some(lock_ttl),
             replicas: Some(client.replicas.max(is_three_nodes.into())).filter(|&count| count > 0),
