@@ -13,6 +13,7 @@ use super::context::shared::{Shared, SharedConfig};
 use super::context::shutdown::ShutdownReason;
 use super::hold::client_record::RecordRefresher;
 use super::hold::disconnect::disconnect_after_close;
+use super::hold::recent_releases::RecentReleases;
 use super::hold::restore::Restorer;
 use super::hold::watchdog::Watchdog;
 use super::incident::gauges::sample_gauges;
@@ -174,6 +175,11 @@ impl Engine {
             #[cfg(feature = "__test-util")]
             test_defaults: std::sync::OnceLock::new(),
         })
+    }
+
+    /// Returns where a release must be recorded, if a failover can undo it.
+    pub(super) fn recent_releases(&self) -> Option<Arc<RecentReleases>> {
+        self.restorer.as_ref()?.releases()
     }
 
     pub(crate) fn id(&self) -> ClientId {

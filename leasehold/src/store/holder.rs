@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
-use crate::model::HoldId;
-use crate::model::roster::{Checked, Restore};
+use crate::model::roster::{Checked, Restore, Unlocked};
 
-/// The holds of one client. Only [`Holder::check`] may take long.
+/// The holds of one client. Only the futures may take long.
 pub(crate) trait Holder: Send + Sync {
     /// Returns `true` if the client has a hold, or is acquiring or releasing one.
     fn has_holds(&self) -> bool;
@@ -16,8 +15,8 @@ pub(crate) trait Holder: Send + Sync {
     /// Returns for how long the guards that checks have found lost may still be in use.
     fn lost_guards_in_use_for(&self) -> Duration;
 
-    /// Keeps the holds with these IDs from being restored.
-    fn on_force_unlock(&self, ids: &[HoldId]);
+    /// Keeps these holds from being restored.
+    fn on_force_unlock(&self, holds: &[Unlocked]);
 
     /// Tells the client that a master has a replica, so that a failover can undo its releases.
     fn on_replica(&self);
@@ -28,4 +27,7 @@ pub(crate) trait Holder: Send + Sync {
         restore: Restore,
         may_follow_restart: bool,
     ) -> BoxFuture<'static, Checked>;
+
+    /// Frees those of the same locks that a new master has kept, because it has missed their release.
+    fn repeat_releases(&self) -> BoxFuture<'_, ()>;
 }

@@ -10,8 +10,8 @@ use futures_util::future::{BoxFuture, FutureExt, try_join};
 
 use crate::error::{Error, Result};
 use crate::model::grace::Claim;
-use crate::model::roster::Lease;
-use crate::model::{HoldId, Timestamp};
+use crate::model::roster::{Lease, Unlocked};
+use crate::model::{HoldId, Name, Timestamp};
 use crate::sync::Mutex;
 
 /// The result of a request. After a failure, its error tells whether a retry can succeed.
@@ -180,7 +180,7 @@ struct Recovery {
     vetted_at: Option<Timestamp>,
     /// A request has not found the hold, but no other client has had the lock, unless the hold is one of these
     /// that were force-unlocked.
-    exclusive_except: Option<Arc<[HoldId]>>,
+    exclusive_except: Option<Arc<[Unlocked]>>,
 }
 
 impl InFlight {
@@ -245,7 +245,7 @@ impl InFlight {
         self.recovery.get()?.lock().vetted_at
     }
 
-    pub(super) fn mark_stayed_exclusive(&self, unlocked: Arc<[HoldId]>) {
+    pub(super) fn mark_stayed_exclusive(&self, unlocked: Arc<[Unlocked]>) {
         self.recovery
             .get_or_init(Box::default)
             .lock()
@@ -259,12 +259,12 @@ impl InFlight {
         }
     }
 
-    pub(crate) fn has_stayed_exclusive(&self, hold: &HoldId) -> bool {
+    pub(crate) fn has_stayed_exclusive(&self, name: &Name, hold: &HoldId) -> bool {
         let unlocked = self
             .recovery
             .get()
             .and_then(|it| it.lock().exclusive_except.clone());
-        unlocked.is_some_and(|it| !it.contains(hold))
+        unlocked.is_some_and(|it| !it.contains(&Unlocked::new(name, hold)))
     }
 
     fn replace(&self, current: u64, new: u64) {

@@ -19,6 +19,7 @@ use super::spec::hold::HoldSpec;
 use super::spec::kind::Kind;
 use crate::engine::state::Engine;
 use crate::error::{Error, Refusal, Result};
+use crate::model::roster::Unlocked;
 use crate::model::{Examined, HoldId, LeaseTerm, LockKind, Name, Ttl};
 use crate::op::reply::Released;
 use crate::op::{Inspected, any, permit, rw};
@@ -134,9 +135,7 @@ async fn note_force_unlock(
     holds: impl Iterator<Item = &HoldId>,
 ) -> Result<()> {
     let shared = &engine.shared;
-    // The IDs of other libraries' plain locks are arbitrary text.
-    let is_word = |id: &&HoldId| id.as_str().bytes().all(|byte| byte.is_ascii_graphic());
-    let holds = Vec::from_iter(holds.filter(is_word).cloned());
+    let holds = Vec::from_iter(holds.map(|id| Unlocked::new(name, id)));
     if let Some(grace) = shared.store.grace().filter(|_| !holds.is_empty()) {
         grace
             .note_force_unlock(name, engine.prefix()?, &holds, shared.call_deadline())

@@ -8,7 +8,7 @@ use crate::store::Clock;
 use crate::sync::Mutex;
 
 /// Limits the memory, and the requests after a failover.
-const MAX_RELEASES: usize = 4096;
+const MAX_RELEASES: usize = 1024;
 
 /// Each release with the time at which its key would have expired.
 #[derive(Default)]
@@ -29,13 +29,15 @@ impl RecentReleases {
             ..spec.clone()
         };
         let (mut list, now) = (self.0.lock(), clock.now());
-        while list.len() == MAX_RELEASES || list.front().is_some_and(|(_, end)| *end <= now) {
+        if list.len() == MAX_RELEASES {
             list.pop_front();
         }
         list.push_back((spec, now.after(ttl.as_duration())));
     }
 
-    pub(in crate::engine) fn all(&self) -> Vec<HoldSpec> {
-        self.0.lock().iter().map(|(spec, _)| spec.clone()).collect()
+    pub(in crate::engine) fn unexpired(&self, now: Timestamp) -> Vec<HoldSpec> {
+        let list = self.0.lock();
+        let releases = list.iter().filter(|(_, end)| now < *end);
+        releases.map(|(spec, _)| spec.clone()).collect()
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, FutureExt};
 
 use super::granted::Hold;
 use super::recent_releases::RecentReleases;
@@ -18,12 +18,12 @@ use crate::engine::spec::kind::Kind;
 use crate::engine::wait::subscriptions::Subscriptions;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
-use crate::model::roster::{Checked, Restore};
-use crate::model::{Backoff, ClientId, HoldId, Timestamp, Ttl, millis};
+use crate::model::roster::{Checked, Restore, Unlocked};
+use crate::model::{Backoff, ClientId, Timestamp, Ttl, millis};
 use crate::op::reply::Acquired;
 use crate::op::value;
 use crate::store::join::join_all;
-use crate::store::{Event, EventHandler, Holder, RequestOptions};
+use crate::store::{Event, EventHandler, Holder, Purpose, RequestOptions};
 use crate::sync::Mutex;
 
 /// For how long a restore is retried, because a rival's grant from within the pause may be in the way.
@@ -66,9 +66,9 @@ impl Holder for Restorer {
         ends.max().unwrap_or_default()
     }
 
-    fn on_force_unlock(&self, ids: &[HoldId]) {
+    fn on_force_unlock(&self, holds: &[Unlocked]) {
         for hold in self.watchdog.holds() {
-            if ids.contains(hold.id()) {
+            if holds.contains(&Unlocked::new(hold.name(), hold.id())) {
                 hold.mark_force_unlocked();
                 // The restore may have come between the force-unlock and its note.
                 if hold.was_restored() {
@@ -88,6 +88,25 @@ impl Holder for Restorer {
         may_follow_restart: bool,
     ) -> BoxFuture<'static, Checked> {
         Box::pin(async move { self.run(restore, may_follow_restart).await })
+    }
+
+    fn repeat_releases(&self) -> BoxFuture<'_, ()> {
+        let Shared { store, clock, .. } = &*self.shared;
+        let recent = self.releases().map(|it| it.unexpired(clock.now()));
+        let mut specs = recent.unwrap_or_default();
+        // Another library may use the ID of an adopted hold again.
+        specs.retain(|it| ClientId::of(&it.id) == Some(self.client) && store.is_checking(&it.name));
+        let release = |spec| {
+            let options = RequestOptions {
+                purpose: Purpose::Independent,
+                is_recovery: true,
+                ..RequestOptions::new(self.shared.call_deadline())
+            };
+            dispatch::release(store, spec, options)
+        };
+        join_all(specs.iter().map(release).collect())
+            .map(drop)
+            .boxed()
     }
 }
 
@@ -117,7 +136,6 @@ impl Restorer {
         self.new_era_at.load(Ordering::SeqCst) > millis(sent_at.since_origin())
     }
 
-    /// Returns where a release must be recorded, if a failover can undo it.
     pub(in crate::engine) fn releases(&self) -> Option<Arc<RecentReleases>> {
         self.releases.get().cloned()
     }
@@ -127,7 +145,6 @@ impl Restorer {
         if may_follow_restart {
             self.new_era_at
                 .store(millis(clock.now().since_origin()) + 1, Ordering::SeqCst);
-            self.repeat_releases().await;
         }
         let mut holds = self.watchdog.holds();
         holds.retain(|hold| !hold.spec.settings.is_vote && store.is_checking(hold.name()));
@@ -162,16 +179,6 @@ impl Restorer {
             self.subscriptions.on_event(Event::Reconnected);
         }
         found
-    }
-
-    /// Frees the locks that the server has kept because it has missed their release.
-    async fn repeat_releases(&self) {
-        let store = &self.shared.store;
-        let mut specs = self.releases().map(|it| it.all()).unwrap_or_default();
-        // Another library may use the ID of an adopted hold again.
-        specs.retain(|it| ClientId::of(&it.id) == Some(self.client) && store.is_checking(&it.name));
-        let release = |spec| dispatch::release(store, spec, self.options());
-        join_all(specs.iter().map(release).collect()).await;
     }
 
     fn lose(&self, hold: &Hold) {

@@ -17,6 +17,7 @@ use crate::engine::context::retry::{retry, retry_write};
 use crate::engine::context::shared::Shared;
 use crate::engine::context::shutdown::{CloseWatch, ShutdownReason};
 use crate::engine::hold::Hold;
+use crate::engine::hold::recent_releases::RecentReleases;
 use crate::engine::hold::watchdog::Watchdog;
 use crate::engine::owner::reentrancy::{Count, ReentrantHold};
 use crate::engine::owner::state::Releasing;
@@ -99,6 +100,7 @@ struct BackgroundRelease {
     watchdog: Arc<Watchdog>,
     turns: Arc<Turns>,
     after: Option<OutcomeWrite>,
+    recent: Option<Arc<RecentReleases>>,
     /// Exists if the hold has an owner.
     releasing: Option<Arc<Releasing>>,
     /// `None` once the release has finished.
@@ -118,6 +120,7 @@ impl BackgroundRelease {
             watchdog: Arc::clone(&engine.watchdog),
             turns: Arc::clone(&engine.turns),
             after: None,
+            recent: engine.recent_releases(),
             releasing,
             cleanup: Some(cleanup),
         }
@@ -302,7 +305,8 @@ impl Drop for BackgroundRelease {
         let shared = &self.shared;
         let spec = &*self.spec;
         if let Some(cleanup) = self.cleanup.take() {
-            let release = release_at_exit(Arc::clone(shared), spec.clone(), self.after.take());
+            let (after, recent) = (self.after.take(), self.recent.take());
+            let release = release_at_exit(Arc::clone(shared), spec.clone(), after, recent);
             match shared.finish_at_exit(cleanup, release) {
                 Ok(()) => return,
                 Err(Error::Closed(_)) => {}
@@ -320,6 +324,7 @@ async fn release_at_exit(
     shared: Arc<Shared>,
     spec: HoldSpec,
     after: Option<OutcomeWrite>,
+    recent: Option<Arc<RecentReleases>>,
 ) -> Result<()> {
     if let Some(outcome) = after {
         outcome.ended().await;
@@ -335,6 +340,8 @@ async fn release_at_exit(
     let result = retry(shared.clock, options.deadline, attempt).await;
     if !matches!(result, Ok(Ok(_))) {
         spec.leave_to_recovery();
+    } else if let Some(recent) = recent {
+        recent.record(&spec, shared.clock);
     }
     spec.unregister();
     result?.map(drop)

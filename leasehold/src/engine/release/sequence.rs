@@ -100,7 +100,7 @@ impl Release {
             target,
             hand_off: None,
             quorum: None,
-            recent: engine.restorer.as_ref().and_then(|it| it.releases()),
+            recent: engine.recent_releases(),
             may_have_freed: AtomicBool::new(false),
             outcome: ReleaseOutcome::Unconfirmed,
         }
@@ -174,7 +174,7 @@ impl Release {
             Released::Gone | Released::StillHeld => {
                 self.target == Target::Request
                     || self.may_have_freed.load(Ordering::Relaxed)
-                    || spec.in_flight.has_stayed_exclusive(&spec.id)
+                    || spec.in_flight.has_stayed_exclusive(&spec.name, &spec.id)
                     || releasing.is_some_and(|id| id.was_found.load(Ordering::SeqCst))
             }
         };
@@ -232,7 +232,7 @@ pub(super) fn return_evicted_permits<'a>(
 ) -> OptionFuture<BoxFuture<'a, ()>> {
     let is_needed = reply == Some(Released::Gone)
         && spec.settings.size.is_some()
-        && spec.in_flight.has_stayed_exclusive(&spec.id);
+        && spec.in_flight.has_stayed_exclusive(&spec.name, &spec.id);
     let requests = || async move {
         let options = || RequestOptions {
             is_recovery: true,

@@ -283,6 +283,7 @@ impl Member {
             caused_at: latest.sent_at,
             is_new_era,
             is_blind: checks.is_blind,
+            has_new_master: is_new_era && reading.cause == Cause::Restart,
             restore,
         })
     }

@@ -105,6 +105,8 @@ pub(crate) struct Check {
     pub(super) is_new_era: bool,
     /// A reconnect is the reason, and the script cannot tell whether the server has restarted.
     pub(super) is_blind: bool,
+    /// The era is new, and its server is another process or has been promoted.
+    pub(crate) has_new_master: bool,
     pub(crate) restore: Restore,
 }
 

@@ -281,9 +281,10 @@ impl Standing {
         let Some(latest) = self.current() else {
             return Verdict::Undecided;
         };
+        let is_adoption = !lease.is_new && self.admitted.is_zero();
         let admitted = match self.replicated {
             // An adopted lease could not outlast the pause of a cluster.
-            Some(it) if !lease.is_new && self.evidence == Evidence::Cluster => it.lease,
+            Some(it) if is_adoption && self.evidence == Evidence::Cluster => it.lease,
             _ => self.admitted,
         };
         let mut is_admitted = lease.length.min(MAX_LEASE) <= admitted;

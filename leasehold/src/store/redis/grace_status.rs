@@ -11,8 +11,8 @@ use super::topology::router::Topology;
 use super::{GraceSettings, RedisStore, slots};
 use crate::error::Result;
 use crate::model::grace::{PauseReading, marker_key};
-use crate::model::{ClientId, HoldId};
-use crate::model::{Finding, Name, Timestamp};
+use crate::model::roster::Unlocked;
+use crate::model::{ClientId, Finding, Name, Timestamp};
 use crate::store::RequestOptions;
 use crate::store::closable::Closable;
 use crate::store::join::join_all;
@@ -95,7 +95,7 @@ impl GraceStatus<'_> {
         self,
         name: &Name,
         prefix: &str,
-        holds: &[HoldId],
+        holds: &[Unlocked],
         deadline: Timestamp,
     ) {
         if let Some(session) = self.0.get().ok().and_then(|store| store.open_session(name)) {

@@ -172,6 +172,47 @@ fn an_eviction_does_not_undo_a_force_unlock() {
 }
 
 #[test]
+fn an_eviction_undoes_none_of_several_force_unlocks() {
+    simulate(async {
+        let server = start("volatile-ttl").await;
+        let (holder, operator) = (connect(server).await, connect(server).await);
+        let names = ["lock:x", "lock:y", "lock:z"];
+        let mut guards = vec![];
+        for name in names {
+            guards.push(lock(&holder, name).await);
+        }
+        let stop = holder.host.pause();
+        for name in names {
+            assert!(operator.client.force_unlock(name).await.unwrap());
+        }
+        server.evict_one().await;
+        drop(stop);
+        sleep(secs(2)).await;
+        for (name, guard) in names.into_iter().zip(guards) {
+            assert!(!guard.is_held() && !server.has_key(name).await, "{name}");
+        }
+    });
+}
+
+#[test]
+fn the_force_unlock_of_a_hold_spares_its_id_on_other_locks() {
+    simulate(async {
+        let server = start("volatile-ttl").await;
+        let (holder, operator) = (connect(server).await, connect(server).await);
+        let (guard, _other) = (
+            lock(&holder, "lock:x").await,
+            lock(&operator, "lock:y").await,
+        );
+        let mistake = operator.client.force_unlock_hold("lock:y", guard.hold_id());
+        assert!(!mistake.await.unwrap());
+        sleep(secs(2)).await;
+        let () = server.query(&["FLUSHALL"]).await;
+        sleep(secs(3)).await;
+        guard.release().await.unwrap();
+    });
+}
+
+#[test]
 fn the_release_of_an_adopted_hold_reports_its_force_unlock() {
     simulate(async {
         let server = start("volatile-ttl").await;

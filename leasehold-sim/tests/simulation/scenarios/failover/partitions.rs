@@ -115,6 +115,22 @@ async fn assert_cluster_master_admits_no_client(resets_links: bool) {
 }
 
 #[test]
+fn a_cluster_master_that_is_cut_off_grants_no_longer_lease_to_a_holder() {
+    simulate(async {
+        let shard = Shard::start(Topology::Cluster, 1).await;
+        let slow = shard.master.set_config("cluster-node-timeout", "15000");
+        slow.await;
+        let inside = shard.connect().await;
+        let mutex = inside.client.mutex(LOCK).fixed_lease(secs(30));
+        let guard = mutex.lock().await.unwrap();
+        let _partition = cut_off(&shard.servers, &[shard.master], inside.host, &[]);
+        sleep(secs(5)).await;
+        guard.extend(secs(120)).await.unwrap_err();
+        assert!(guard.lease().remaining() < secs(30));
+    });
+}
+
+#[test]
 fn a_cluster_master_with_a_silent_replica_admits_no_client() {
     simulate(assert_cluster_master_admits_no_client(false));
 }

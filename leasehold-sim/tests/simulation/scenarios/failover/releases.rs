@@ -8,6 +8,7 @@ use crate::scenarios::support::secs;
 use crate::world::deployment::Topology;
 use crate::world::link::Effect;
 use crate::world::runner::simulate;
+use crate::world::wire;
 
 on_topologies!(an_unreplicated_release_frees_its_lock);
 async fn an_unreplicated_release_frees_its_lock(topology: Topology, replicas: usize) {
@@ -73,5 +74,25 @@ fn a_client_that_ends_beside_two_masters_repeats_its_release() {
         for name in names {
             assert!(!is_busy(&rival, &name).await, "{name}");
         }
+    });
+}
+
+#[test]
+fn a_client_that_exits_before_its_check_does_not_prolong_the_pause() {
+    simulate(async {
+        let shard = Shard::start(Topology::MovingAddress, 1).await;
+        let leaving = shard.connect().await;
+        lock(&leaving, LOCK).await.release().await.unwrap();
+        shard.servers.promote(shard.replicas[0]).await;
+        let _distance = leaving.impair(Effect::Delay(secs(1) / 10));
+        let client = leaving.client.clone();
+        let _closing = leaving.host.spawn(async move { client.close().await });
+        let open_era = ["HGET", "leasehold:roster", "open"];
+        while shard.replicas[0].query::<String>(&open_era).await != "-" {
+            sleep(secs(1) / 100).await;
+        }
+        wire::kill(leaving.host);
+        let rival = shard.connect().await;
+        assert_at_most(time_to_lock(&rival).await, USUAL_PAUSE);
     });
 }

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use super::script::{ROSTER, Reply, TRAILER, Target};
 use crate::error::Result;
+use crate::model::roster::Unlocked;
 use crate::model::roster::roster_key;
-use crate::model::{ClientId, HoldId, Timestamp};
+use crate::model::{ClientId, Timestamp};
 use crate::store::redis::error;
 use crate::store::redis::grace::marker::key_in_cluster;
 use crate::store::redis::io::lanes::Priority;
@@ -98,7 +99,7 @@ pub(in crate::store::redis) async fn read_pause(
 pub(in crate::store::redis) async fn note_force_unlock(
     connection: &Connection,
     (name, own_prefix): (&str, &str),
-    holds: &[HoldId],
+    holds: &[Unlocked],
     deadline: Timestamp,
 ) {
     let separators = name.match_indices(|c: char| c.is_ascii_punctuation());
@@ -106,7 +107,7 @@ pub(in crate::store::redis) async fn note_force_unlock(
     let mut prefixes = Vec::from_iter(guesses.chain(["", own_prefix]));
     prefixes.sort_unstable();
     prefixes.dedup();
-    let ids = Vec::from_iter(holds.iter().map(HoldId::as_str)).join(" ");
+    let ids = Vec::from_iter(holds.iter().map(Unlocked::to_string)).join(" ");
     let note = run(connection, &prefixes, ("note", &ids), deadline);
     let _ = connection.promptly(note).await;
 }

@@ -21,10 +21,10 @@ use super::connect::settings::RosterSettings;
 use super::resp::{Commands, Value};
 use super::session::connection::Connection;
 use crate::error::{Error, PauseKind, Result};
+use crate::model::Timestamp;
 use crate::model::roster::{
-    FLOOR, Grant, Lease, LossVerdict, Member, Standing, Verdict, roster_key,
+    FLOOR, Grant, Lease, LossVerdict, Member, Standing, Unlocked, Verdict, roster_key,
 };
-use crate::model::{HoldId, Timestamp};
 use crate::store::{Clock, EventHandler, InFlight};
 use crate::sync::Mutex;
 
@@ -70,7 +70,7 @@ struct State {
     failure: Option<(Error, Timestamp)>,
     reports: report::Reports,
     /// The holds that the latest reading has listed as force-unlocked.
-    unlocked: Arc<[HoldId]>,
+    unlocked: Arc<[Unlocked]>,
     has_departed: bool,
 }
 
@@ -299,7 +299,7 @@ impl Roster {
             .await
     }
 
-    pub(super) fn unlocked(&self) -> Arc<[HoldId]> {
+    pub(super) fn unlocked(&self) -> Arc<[Unlocked]> {
         Arc::clone(&self.state.lock().unlocked)
     }
 

@@ -401,14 +401,16 @@ impl Roster {
             };
             let Some(check) = check else { continue };
             let run = async {
-                match self.events.holder() {
-                    Some(holder) => {
-                        holder
-                            .check(check.restore, check.may_follow_restart())
-                            .await
-                    }
-                    None => Checked::default(),
+                let Some(holder) = self.events.holder() else {
+                    return Checked::default();
+                };
+                let found = Arc::clone(&holder)
+                    .check(check.restore, check.may_follow_restart())
+                    .await;
+                if check.has_new_master {
+                    holder.repeat_releases().await;
                 }
+                found
             };
             let reconnected = changed.wait_for(|()| !self.is_main(main.as_ref()));
             let found = tokio::select! {

@@ -4,7 +4,7 @@
 -- every later write of the same script.
 -- KEYS[1]  the roster
 -- ARGV[1]  the action: 'read', 'leave', 'note', or 'peek', which writes nothing
--- ARGV[2]  the client's ID, or for 'note', hold IDs with a space between them
+-- ARGV[2]  the client's ID, or for 'note', checksums of holds with a space between them
 -- ARGV[3]  1 if the script may call INFO, or else 0
 -- ARGV     for 'read' and 'leave', from the fourth: the arguments of `read`, below
 -- reply    nil | an array of names and values, except after a 'leave' that has deleted the entry
@@ -322,7 +322,8 @@ local function read(node, lease, checked, owed, ends, was_evicted, report_at, re
         state.known_at, state.expected = tonumber(report_at), tonumber(report_size)
         state.expected_until = now + report_left
     end
-    local blocks_for = not is_open and tonumber(returns and lease or owed) or 0
+    -- A leaving client has nothing to restore, and may exit before its check.
+    local blocks_for = not is_open and tonumber(returns and action == 'read' and lease or owed) or 0
     put_entry(client, now, tonumber(lease), blocks_for > 0 and now + blocks_for or 0)
     if not seen then
         state.size, is_new_entry = state.size + 1, true
@@ -358,8 +359,9 @@ end
 redis.call('hdel', roster, 'leasehold:probe')
 if action == 'note' then
     if state.era_id then
-        local notes = recent_notes() .. '\n' .. text(now) .. ' ' .. client
-        redis.call('hset', roster, 'unlocked', string.match(string.sub(notes, -MAX_NOTE_BYTES), '\n(.*)') or '')
+        -- The limit can cut a line, so only what follows a line feed is kept.
+        local notes = '\n' .. recent_notes() .. '\n' .. text(now) .. ' ' .. client
+        redis.call('hset', roster, 'unlocked', string.match(string.sub(notes, -MAX_NOTE_BYTES), '\n+(.*)') or '')
     end
     return nil
 end

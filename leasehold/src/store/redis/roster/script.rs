@@ -4,8 +4,10 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use crate::error::{Error, Result, excerpt};
-use crate::model::roster::{Cause, EraId, Evictions, Question, Reading, Replicas, Trailer};
-use crate::model::{HoldId, millis};
+use crate::model::millis;
+use crate::model::roster::{
+    Cause, EraId, Evictions, Question, Reading, Replicas, Trailer, Unlocked,
+};
 use crate::store::redis::reply::pairs;
 use crate::store::redis::resp::{Commands, Value, cmd};
 use crate::store::redis::script::{self, ScriptMode, Source};
@@ -142,7 +144,7 @@ pub(super) struct Reply {
     /// The server's `maxmemory-policy`, if it can evict.
     pub(super) policy: String,
     /// The holds that have recently been force-unlocked.
-    pub(super) unlocked: Arc<[HoldId]>,
+    pub(super) unlocked: Arc<[Unlocked]>,
 }
 
 impl Reply {
@@ -162,7 +164,7 @@ impl Reply {
         let has_info = number("has_info")? == 1;
         let unlocked = text("unlocked")?;
         let unlocked = unlocked.lines().flat_map(|line| line.split(' ').skip(1));
-        let unlocked = unlocked.filter_map(|id| id.parse().ok()).collect();
+        let unlocked = unlocked.filter_map(Unlocked::parse).collect();
         let reading = Reading {
             era: text("era")?.into(),
             cause: match text("cause")?.as_str() {
