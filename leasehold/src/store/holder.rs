@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
-use crate::model::roster::{Checked, Restore, Unlocked};
+use crate::model::Unlocked;
+use crate::model::roster::{Checked, Restore};
 
 /// The holds of one client. Only the futures may take long.
 pub(crate) trait Holder: Send + Sync {

@@ -10,8 +10,8 @@ use futures_util::future::{BoxFuture, FutureExt, try_join};
 
 use crate::error::{Error, Result};
 use crate::model::grace::Claim;
-use crate::model::roster::{Lease, Unlocked};
-use crate::model::{HoldId, Name, Timestamp};
+use crate::model::roster::Lease;
+use crate::model::{HoldId, Name, Timestamp, Unlocked};
 use crate::sync::Mutex;
 
 /// The result of a request. After a failure, its error tells whether a retry can succeed.

@@ -11,7 +11,6 @@
 mod member;
 mod reading;
 mod standing;
-mod unlocked;
 
 use std::time::Duration;
 
@@ -20,7 +19,6 @@ pub(crate) use reading::{
     Cause, Checked, EraId, Evictions, Lease, Question, Reading, Restore, Trailer,
 };
 pub(crate) use standing::{Evidence, Replicas, Standing};
-pub(crate) use unlocked::Unlocked;
 
 /// The time between two readings of an active client.
 pub(crate) const READING_INTERVAL: Duration = Duration::from_secs(1);

@@ -208,6 +208,12 @@ impl Standing {
         (needs_wait && !self.is_exempt()).then_some(replicas.fresh)
     }
 
+    /// Returns the number of replicas that must acknowledge the deletion of the entry, if any.
+    pub(crate) fn awaited_on_leaving(&self) -> Option<u32> {
+        let fresh = self.latest?.replicas.fresh;
+        (fresh > 0 && self.applies() && self.lags_since.is_none()).then_some(fresh)
+    }
+
     /// Records whether that many replicas have acknowledged the latest reading.
     pub(crate) fn on_wait(&mut self, has_succeeded: bool) {
         if has_succeeded {

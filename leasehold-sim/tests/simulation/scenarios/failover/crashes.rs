@@ -10,7 +10,7 @@ use super::{
     time_to_lock,
 };
 use crate::scenarios::support::{millis, secs};
-use crate::world::deployment::Topology;
+use crate::world::deployment::{Topology, follow};
 use crate::world::link::Effect;
 use crate::world::runner::simulate;
 use crate::world::wire;
@@ -139,5 +139,26 @@ fn a_holder_leaves_an_old_master_that_has_restarted_empty() {
         sleep(secs(60)).await;
         assert!(is_busy(&rival, LOCK).await);
         guard.release().await.unwrap();
+    });
+}
+
+#[test]
+fn a_master_that_is_demoted_during_an_admission_admits_no_client() {
+    simulate(async {
+        let shard = Shard::start(Topology::HostList, 1).await;
+        let (first, rival) = (shard.connect().await, shard.connect().await);
+        let _lag = shard.impair_replication(Effect::Silence);
+        let _distance = first.impair(Effect::Delay(millis(100)));
+        let demote = async {
+            // The client's `WAIT` follows a round trip later.
+            while !shard.master.has_key(LOCK).await {
+                sleep(millis(1)).await;
+            }
+            shard.servers.promote_alone(shard.replicas[0]).await;
+            follow(shard.master, shard.replicas[0]).await;
+        };
+        let (_guard, ()) = tokio::join!(lock(&first, LOCK), demote);
+        let _absent = first.impair(Effect::Silence);
+        assert!(is_busy(&rival, LOCK).await);
     });
 }

@@ -11,7 +11,9 @@ use super::{
 };
 use crate::scenarios::support::{millis, secs};
 use crate::world::deployment::Topology;
+use crate::world::link::{Effect, Scope};
 use crate::world::runner::simulate;
+use crate::world::wire;
 
 /// Replaces the master, and then restarts it as a replica.
 async fn switch_over(shard: Shard) -> Shard {
@@ -41,7 +43,12 @@ async fn switch_over(shard: Shard) -> Shard {
 }
 
 /// Runs a short-lived client after another, and returns the longest time that one has waited for a free lock.
-async fn run_jobs(shard: &Shard, number: usize, is_over: &AtomicBool) -> Duration {
+async fn run_jobs(
+    shard: &Shard,
+    number: usize,
+    longest_job: u64,
+    is_over: &AtomicBool,
+) -> Duration {
     let mut longest = Duration::ZERO;
     for run in 0.. {
         if is_over.load(Ordering::Relaxed) {
@@ -51,9 +58,8 @@ async fn run_jobs(shard: &Shard, number: usize, is_over: &AtomicBool) -> Duratio
         let started = now();
         let guard = lock(&app, &format!("{LOCK}:job:{number}:{run}")).await;
         longest = longest.max(now() - started);
-        sleep(millis(fastrand::u64(50..900))).await;
-        assert!(guard.is_held());
-        drop(guard);
+        sleep(millis(fastrand::u64(longest_job / 18..longest_job))).await;
+        guard.release().await.unwrap();
         app.client.close().await;
     }
     longest
@@ -76,11 +82,46 @@ async fn a_rolling_restart_keeps_locks_and_pauses_briefly(topology: Topology, re
         sleep(secs(5)).await;
         is_over.store(true, Ordering::Relaxed);
     };
-    let jobs = join_all((0..3).map(|number| run_jobs(&shard, number, &is_over)));
+    let jobs = join_all((0..3).map(|number| run_jobs(&shard, number, 900, &is_over)));
     let ((), waits) = tokio::join!(restart, jobs);
     assert_at_most(waits.into_iter().max().unwrap(), USUAL_PAUSE);
     assert!(is_busy(&rival, LOCK).await);
     guard.release().await.unwrap();
+}
+
+async fn short_jobs_outlast_a_forced_cluster_failover(mode: &str) {
+    let shard = Shard::start(Topology::Cluster, 1).await;
+    let _distance = wire::impair(Scope::BetweenServers, Effect::Delay(millis(20)));
+    let is_over = AtomicBool::new(false);
+    let fail_over = async {
+        sleep(millis(fastrand::u64(500..1000))).await;
+        let () = shard.replicas[0]
+            .query(&["CLUSTER", "FAILOVER", mode])
+            .await;
+        sleep(secs(3)).await;
+        is_over.store(true, Ordering::Relaxed);
+    };
+    let jobs = join_all((0..6).map(|number| run_jobs(&shard, number, 36, &is_over)));
+    let service = shard.connect().await;
+    let requests = async {
+        while !is_over.load(Ordering::Relaxed) {
+            let guard = lock(&service, LOCK).await;
+            sleep(millis(fastrand::u64(2..36))).await;
+            guard.release().await.unwrap();
+        }
+    };
+    let ((), (), waits) = tokio::join!(fail_over, requests, jobs);
+    assert_at_most(waits.into_iter().max().unwrap(), USUAL_PAUSE);
+}
+
+#[test]
+fn short_jobs_keep_their_locks_through_cluster_failover_force() {
+    simulate(short_jobs_outlast_a_forced_cluster_failover("FORCE"));
+}
+
+#[test]
+fn short_jobs_keep_their_locks_through_cluster_failover_takeover() {
+    simulate(short_jobs_outlast_a_forced_cluster_failover("TAKEOVER"));
 }
 
 #[test]

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use super::script::{ROSTER, Reply, TRAILER, Target};
 use crate::error::Result;
-use crate::model::roster::Unlocked;
 use crate::model::roster::roster_key;
-use crate::model::{ClientId, Timestamp};
+use crate::model::{ClientId, Timestamp, Unlocked};
 use crate::store::redis::error;
 use crate::store::redis::grace::marker::key_in_cluster;
 use crate::store::redis::io::lanes::Priority;

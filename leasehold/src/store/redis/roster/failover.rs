@@ -10,6 +10,7 @@ use crate::model::roster::{Evidence, FLOOR, Member, READING_INTERVAL};
 use crate::store::Clock;
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::session::connection::Connection;
+use crate::store::redis::session::demotion;
 use crate::store::redis::wait;
 
 impl State {
@@ -44,8 +45,9 @@ impl State {
 }
 
 impl Roster {
-    /// Waits briefly until `replicas` replicas have the reading that has just been taken on `connection`.
-    pub(super) async fn wait_for_replicas(&self, connection: &Connection, replicas: u32) {
+    /// Waits briefly until `replicas` replicas have the reading that has just been taken on `connection`. Returns
+    /// `true` if they have.
+    pub(super) async fn wait_for_replicas(&self, connection: &Connection, replicas: u32) -> bool {
         let mut has_succeeded = true;
         if !self.state.lock().server.lacks_wait {
             // `WAIT` blocks the connection, and the shortest call allows a second for its reply.
@@ -55,8 +57,14 @@ impl Roster {
             let reply = connection
                 .send(&request, Priority::Urgent, Timestamp::NEVER)
                 .await;
-            match reply.and_then(|reply| wait::finish(&connection.handle, reply)) {
-                _ if !connection.is_open() => return,
+            let mut count = reply.and_then(|reply| wait::finish(&connection.handle, reply));
+            if let Err(Error::Protocol(_)) = count {
+                // A server that has become a replica rejects or interrupts `WAIT`.
+                let role = demotion::verify(connection, Priority::Urgent, Timestamp::NEVER);
+                count = role.await.and(count);
+            }
+            match count {
+                _ if !connection.is_open() => return false,
                 Ok(count) => has_succeeded = count >= replicas.into(),
                 Err(error) if error.is_retryable() => has_succeeded = false,
                 Err(error) => {
@@ -74,6 +82,7 @@ impl Roster {
             lease.unwrap_or_default(),
             Clock::Boot.now(),
         );
+        has_succeeded
     }
 
     /// Records that a query from `asked_at` has confirmed the master `server`.

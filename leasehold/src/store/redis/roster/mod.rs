@@ -21,10 +21,10 @@ use super::connect::settings::RosterSettings;
 use super::resp::{Commands, Value};
 use super::session::connection::Connection;
 use crate::error::{Error, PauseKind, Result};
-use crate::model::Timestamp;
 use crate::model::roster::{
-    FLOOR, Grant, Lease, LossVerdict, Member, Standing, Unlocked, Verdict, roster_key,
+    FLOOR, Grant, Lease, LossVerdict, Member, Standing, Verdict, roster_key,
 };
+use crate::model::{Timestamp, Unlocked};
 use crate::store::{Clock, EventHandler, InFlight};
 use crate::sync::Mutex;
 

@@ -178,7 +178,7 @@ impl Roster {
                     self.wait_for_replicas(session.connection(), replicas).await;
                 }
             }
-            Ok(None) => self.on_left(),
+            Ok(None) => self.on_left(session.connection()).await,
             Err(failure) => self.on_failure(session, failure, sent_at),
         }
     }
@@ -296,11 +296,15 @@ impl Roster {
         key.ok_or(Failure::Misplaced)
     }
 
-    fn on_left(&self) {
+    async fn on_left(&self, connection: &Connection) {
+        // A replica that lacks the deletion may have been promoted, and the next reading would then show a doubt.
+        let replicas = self.state.lock().standing.awaited_on_leaving();
+        let wait = OptionFuture::from(replicas.map(|it| self.wait_for_replicas(connection, it)));
+        let is_replicated = wait.await.unwrap_or(true);
         let state = &mut *self.state.lock();
         state.failure = None;
         match &mut state.member {
-            Some(member) if member.is_used_again() && !state.has_departed => {
+            Some(member) if !is_replicated || (member.is_used_again() && !state.has_departed) => {
                 member.repeat_reading();
             }
             _ => state.become_idle(),

@@ -4,10 +4,8 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use crate::error::{Error, Result, excerpt};
-use crate::model::millis;
-use crate::model::roster::{
-    Cause, EraId, Evictions, Question, Reading, Replicas, Trailer, Unlocked,
-};
+use crate::model::roster::{Cause, EraId, Evictions, Question, Reading, Replicas, Trailer};
+use crate::model::{Unlocked, millis};
 use crate::store::redis::reply::pairs;
 use crate::store::redis::resp::{Commands, Value, cmd};
 use crate::store::redis::script::{self, ScriptMode, Source};

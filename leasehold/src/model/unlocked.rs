@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::model::{HoldId, Name};
+use super::{HoldId, Name};
 
 /// The checksum of a lock's name and a hold ID. Redisson uses one ID for all locks of a thread, and the ID of a plain lock
 /// can be any text.
