@@ -239,12 +239,28 @@ impl Cluster {
         let address = self.shared.resolve_host(address, source);
         match redirect {
             Redirect::Moved(..) => {
+                if source.roster.as_ref().is_some_and(|it| it.is_active()) {
+                    self.await_map_with(&address, deadline).await;
+                }
                 let apply = |layout: &mut Layout| layout.slots.apply_moved(*slot, &address);
                 self.shared.update_layout(apply, Some(&address))?;
                 self.session(*slot, deadline).await
             }
             Redirect::Ask(..) => self.follow_ask(*slot, &address, deadline).await,
         }
+    }
+
+    /// Waits briefly for a slot map that has the master at `address`. Only a whole map shows that it has replaced
+    /// another one, whose roster it must inherit.
+    async fn await_map_with(&self, address: &Address, deadline: Timestamp) {
+        let mut routes = self.shared.routes.subscribe();
+        let is_known = async {
+            while !routes.borrow_and_update().servers.contains_key(address) {
+                let _ = routes.changed().await;
+            }
+        };
+        let limit = Clock::Boot.now().after(MIN_REFRESH_DELAY * 2).min(deadline);
+        Clock::Boot.timeout_at(limit, is_known).await;
     }
 
     /// Marks the slot as migrating and returns the connection to the importing node.
@@ -376,9 +392,11 @@ impl ClusterState {
         for address in layout.slots.servers().into_iter().chain(target) {
             servers.insert(address.clone(), self.master_at(address, &layout, &old)?);
         }
-        let routes = Routes { layout, servers };
-        routes.inherit_rosters(&old);
-        self.routes.send_replace(Arc::new(routes));
+        // Whoever the successors wake must find the new routes, and no request may reach them earlier.
+        self.routes.send_modify(|routes| {
+            *routes = Arc::new(Routes { layout, servers });
+            routes.inherit_rosters(&old);
+        });
         if let Some(node) = &self.url_node {
             // Do what dropping or starting a node does.
             match (old.uses(node), self.routes().uses(node)) {
