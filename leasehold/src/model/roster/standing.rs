@@ -210,7 +210,7 @@ impl Standing {
 
     /// Returns the number of replicas that must acknowledge the deletion of the entry, if any.
     pub(crate) fn awaited_on_leaving(&self) -> Option<u32> {
-        let fresh = self.latest?.replicas.fresh;
+        let fresh = self.current()?.replicas.fresh;
         (fresh > 0 && self.applies() && self.lags_since.is_none()).then_some(fresh)
     }
 

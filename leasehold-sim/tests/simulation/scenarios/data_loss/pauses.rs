@@ -5,6 +5,7 @@ use leasehold_sim::{Client, Error, UnavailableKind};
 
 use super::{Loss, USUAL_PAUSE, connect, is_busy, lock, restart, time_to_lock};
 use crate::scenarios::support::{App, millis, secs};
+use crate::world::deployment::{Deployment, Topology};
 use crate::world::link::Effect;
 use crate::world::runner::simulate;
 use crate::world::server::{DURABLE, Server};
@@ -182,5 +183,25 @@ fn a_long_wait_names_the_pause() {
         let waited = time_to_lock(&connect(server).await).await;
         assert!((secs(119)..secs(126)).contains(&waited), "{waited:?}");
         assert_eq!(count_warnings("a minute; the master pauses new locks"), 1);
+    });
+}
+
+#[test]
+fn a_client_that_leaves_a_restarted_server_counts_only_for_itself() {
+    simulate(async {
+        let servers = Deployment::start(Topology::MovingAddress, "").await;
+        let (master, _) = servers.roles(0).await;
+        let [leaving, absent] = [connect(master).await, connect(master).await];
+        let (first, second) = (
+            lock(&leaving, "lock:a").await,
+            lock(&absent, "lock:b").await,
+        );
+        sleep(secs(2)).await;
+        let _silence = absent.impair(Effect::Silence);
+        first.release().await.unwrap();
+        restart(master, millis(300)).await;
+        leaving.client.close().await;
+        let _rival = lock(&connect(master).await, "lock:b").await;
+        assert!(!second.is_held());
     });
 }

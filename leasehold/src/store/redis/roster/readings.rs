@@ -35,7 +35,7 @@ enum Step {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Action {
     Read,
-    /// The script also deletes the entry, unless the client has yet to follow a failover.
+    /// The script also deletes the entry, unless the client has yet to follow a failover, or to check in.
     Leave,
 }
 

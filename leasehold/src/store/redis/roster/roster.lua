@@ -1,5 +1,5 @@
 -- Records a client in the roster of this master, and starts or opens an era.
--- Not idempotent: a client that leaves twice can count as two that have returned.
+-- Idempotent, except that a repeated note is stored twice.
 -- Its first write is a deletion, which a replica rejects. A server at maxmemory accepts it, and
 -- every later write of the same script.
 -- KEYS[1]  the roster
@@ -287,8 +287,8 @@ end
 -- replicas     the number of replicas that its master has lately had
 -- is_confirmed 1 if it has evidence that this master has not been replaced
 -- has_grace    1 if a failover grace covers its leases on a replaced master
--- Returns true if the client should not leave yet, because it may have to follow a failover, or to repeat its releases
--- after one.
+-- Returns true if the client should not leave yet. It may have to follow a failover. In a new era, it must check in first,
+-- so that it counts once among those that have returned, and repeats its releases.
 local function read(node, lease, checked, owed, ends, was_evicted, report_at, report_size, report_left, listed_in, listed,
                     replicas, is_confirmed, has_grace)
     local run_id, replication = field(info('server'), 'run_id'), info('replication')
@@ -349,7 +349,7 @@ local function read(node, lease, checked, owed, ends, was_evicted, report_at, re
     state.read_at = now
     save_state()
     local may_be_replaced = is_open and now < state.doubted_at + USUAL_PAUSE
-    return has_grace ~= '1' and (may_be_replaced or returns and state.promoted > 0)
+    return returns or may_be_replaced and has_grace ~= '1'
 end
 
 if action == 'peek' then
