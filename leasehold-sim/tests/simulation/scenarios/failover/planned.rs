@@ -125,6 +125,26 @@ fn short_jobs_keep_their_locks_through_cluster_failover_takeover() {
 }
 
 #[test]
+fn a_release_that_is_redirected_to_a_promoted_replica_succeeds() {
+    simulate(async {
+        let shard = Shard::start(Topology::Cluster, 1).await;
+        let holder = shard.connect().await;
+        let _active = activate(&holder).await;
+        let (_, others) = shard.servers.masters_by_owner(LOCK).await;
+        let slow = Scope::Link(holder.host, others[0].port);
+        let _slow = wire::impair(slow, Effect::Delay(millis(300)));
+        let _lag = shard.impair_replication(Effect::Delay(millis(100)));
+        let guard = lock(&holder, LOCK).await;
+        let takeover = ["CLUSTER", "FAILOVER", "TAKEOVER"];
+        let () = shard.replicas[0].query(&takeover).await;
+        while shard.master.info("replication", "role").await == "master" {
+            sleep(millis(1)).await;
+        }
+        guard.release().await.unwrap();
+    });
+}
+
+#[test]
 fn a_client_without_a_hold_checks_in_with_the_next_master_of_a_cluster() {
     simulate(async {
         let shard = Shard::start(Topology::Cluster, 1).await;

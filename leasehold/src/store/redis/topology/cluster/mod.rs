@@ -259,7 +259,9 @@ impl Cluster {
                 let _ = routes.changed().await;
             }
         };
-        let limit = Clock::Boot.now().after(MIN_REFRESH_DELAY * 2).min(deadline);
+        // A refresh waits for slow masters, but the request needs time too.
+        let now = Clock::Boot.now();
+        let limit = now.after((refresh::MAX_REFRESH_DELAY * 4).min(deadline.since(now) / 2));
         Clock::Boot.timeout_at(limit, is_known).await;
     }
 
