@@ -208,6 +208,25 @@ impl Member {
         self.is_outdated = true;
     }
 
+    /// Records that the master has deleted the entry, but that a replica may keep it. The client must leave again.
+    ///
+    /// Newer reports do not expect this client, so it must not count as returned. Its own report of the `reading`
+    /// after the deletion replaces the older ones, which do expect it.
+    pub(crate) fn on_unconfirmed_leave(
+        &mut self,
+        reading: Reading,
+        sent_at: Timestamp,
+        received_at: Timestamp,
+    ) {
+        self.last_open = reading.pause.is_none().then_some(Taken {
+            reading,
+            sent_at,
+            received_at,
+        });
+        self.checks.era = Some(UNKNOWN_ERA.into());
+        self.repeat_reading();
+    }
+
     /// Returns `true` if a reading may have written an entry.
     pub(crate) fn has_asked(&self) -> bool {
         self.asked_at.is_some()

@@ -6,7 +6,7 @@ use leasehold_sim::{Client, Error, UnavailableKind};
 use super::{Loss, USUAL_PAUSE, connect, is_busy, lock, restart, time_to_lock};
 use crate::scenarios::support::{App, millis, secs};
 use crate::world::deployment::{Deployment, Topology};
-use crate::world::link::Effect;
+use crate::world::link::{Effect, Scope};
 use crate::world::runner::simulate;
 use crate::world::server::{DURABLE, Server};
 use crate::world::timeline::count_warnings;
@@ -201,6 +201,37 @@ fn a_client_that_leaves_a_restarted_server_counts_only_for_itself() {
         first.release().await.unwrap();
         restart(master, millis(300)).await;
         leaving.client.close().await;
+        let _rival = lock(&connect(master).await, "lock:b").await;
+        assert!(!second.is_held());
+    });
+}
+
+#[test]
+fn a_client_that_has_left_before_a_restart_does_not_count_for_an_absent_one() {
+    simulate(async {
+        let servers = Deployment::start(Topology::MovingAddress, "").await;
+        let (master, _) = servers.roles(0).await;
+        let (leaving, absent) = (connect(master).await, connect(master).await);
+        let (first, second) = (
+            lock(&leaving, "lock:a").await,
+            lock(&absent, "lock:b").await,
+        );
+        let witness = connect(master).await;
+        let _third = lock(&witness, "lock:c").await;
+        sleep(secs(2)).await;
+        let _silence = absent.impair(Effect::Silence);
+        let _lag = wire::impair(Scope::BetweenServers, Effect::Silence);
+        first.release().await.unwrap();
+        let crash = async {
+            sleep(millis(100)).await;
+            // A longer lease causes a reading, which lacks the client that is waiting for the replica.
+            let longer = witness.client.mutex("lock:d").ttl(secs(31));
+            tokio::join!(longer.try_lock(), async {
+                sleep(millis(100)).await;
+                restart(master, millis(300)).await;
+            })
+        };
+        let _ = tokio::join!(leaving.client.close(), crash);
         let _rival = lock(&connect(master).await, "lock:b").await;
         assert!(!second.is_held());
     });

@@ -12,7 +12,8 @@ use super::{Link, Roster, State, admin, listing};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::model::roster::{
-    Checked, EraId, FLOOR, LAPSE, Member, PAUSE_INTERVAL, Question, READING_INTERVAL, roster_key,
+    Checked, EraId, FLOOR, LAPSE, Member, PAUSE_INTERVAL, Question, READING_INTERVAL, Reading,
+    roster_key,
 };
 use crate::store::Clock;
 use crate::store::redis::error::{self, Subject};
@@ -172,24 +173,26 @@ impl Roster {
                 .ok_or_else(|| Failure::Error(lost()))
         });
         match result {
-            Ok(Some(reply)) => {
+            Ok(reply) if reply.has_left => {
+                self.on_left(session.connection(), reply.reading, sent_at)
+                    .await;
+            }
+            Ok(reply) => {
                 if let Some(replicas) = self.on_reply(session, question, reply, sent_at) {
                     self.changed.send_replace(());
                     self.wait_for_replicas(session.connection(), replicas).await;
                 }
             }
-            Ok(None) => self.on_left(session.connection()).await,
             Err(failure) => self.on_failure(session, failure, sent_at),
         }
     }
 
-    /// Returns `None` if the script has deleted the entry.
     async fn send(
         &self,
         session: &dyn Link,
         question: &Question,
         action: Action,
-    ) -> Result<Option<Reply>, Failure> {
+    ) -> Result<Reply, Failure> {
         let connection = session.connection();
         let key = self.state.lock().server.key.clone();
         let key = match key {
@@ -229,8 +232,7 @@ impl Roster {
                 self.state.lock().server.set_key(None);
                 Err(Failure::Misplaced)
             }
-            Value::Nil if action == Action::Leave => Ok(None),
-            reply => Reply::parse(&reply).map(Some).map_err(Failure::Error),
+            reply => Reply::parse(&reply).map_err(Failure::Error),
         }
     }
 
@@ -296,7 +298,8 @@ impl Roster {
         key.ok_or(Failure::Misplaced)
     }
 
-    async fn on_left(&self, connection: &Connection) {
+    async fn on_left(&self, connection: &Connection, reading: Reading, sent_at: Timestamp) {
+        let received_at = Clock::Boot.now();
         // A replica that lacks the deletion may have been promoted, and the next reading would then show a doubt.
         let replicas = self.state.lock().standing.awaited_on_leaving();
         let wait = OptionFuture::from(replicas.map(|it| self.wait_for_replicas(connection, it)));
@@ -304,7 +307,10 @@ impl Roster {
         let state = &mut *self.state.lock();
         state.failure = None;
         match &mut state.member {
-            Some(member) if !is_replicated || (member.is_used_again() && !state.has_departed) => {
+            Some(member) if !is_replicated => {
+                member.on_unconfirmed_leave(reading, sent_at, received_at);
+            }
+            Some(member) if member.is_used_again() && !state.has_departed => {
                 member.repeat_reading();
             }
             _ => state.become_idle(),

@@ -7,7 +7,7 @@
 -- ARGV[2]  the client's ID, or for 'note', checksums of holds with a space between them
 -- ARGV[3]  1 if the script may call INFO, or else 0
 -- ARGV     for 'read' and 'leave', from the fourth: the arguments of `read`, below
--- reply    nil | an array of names and values, except after a 'leave' that has deleted the entry
+-- reply    an array of names and values | nil for 'note', and for 'peek' without a roster
 local roster, action, client, has_info = KEYS[1], ARGV[1], ARGV[2], ARGV[3] == '1'
 
 -- All times are in ms. `model/roster` explains the first seven.
@@ -232,7 +232,7 @@ local function watch_replicas(replication, is_confirmed)
     state.fresh, shortest_silence = fresh, silence < math.huge and silence or 0
 end
 
-local function describe()
+local function describe(has_left)
     local is_contested = state.promoted > 0 and not is_open and (state.absent_until > now or missing_clients() > 0)
     local reply = {
         'era', state.era_id, 'cause', state.cause_id or '', 'now', now, 'age', now - state.start,
@@ -245,7 +245,7 @@ local function describe()
         'sees_restarts', has_info and state.run_id and 1 or 0, 'is_new_entry', is_new_entry and 1 or 0,
         'fresh', state.fresh, 'replicas', has_info and state.replicas or 0, 'silence', shortest_silence,
         'doubt', now - state.doubted_at, 'is_contested', is_contested and 1 or 0,
-        'replication', state.replication_id or '', 'predecessor', predecessor,
+        'replication', state.replication_id or '', 'predecessor', predecessor, 'has_left', has_left and 1 or 0,
     }
     for i = 2, #reply, 2 do
         reply[i] = text(reply[i])
@@ -277,7 +277,7 @@ end
 -- node         the server's ID in its cluster, or empty
 -- lease        the client's longest lease
 -- checked      the era in which it has checked its holds, or empty if it has had none.
---              It is ? if its holds are from another master, so that no report expects it
+--              It is ? if no report expects it, because its holds are from another master, or it has left
 -- owed         for how long its lost guards may still be in use
 -- ends         an era that must end, because the client has found a key missing
 -- was_evicted  1 if the server has evicted one of its locks
@@ -389,4 +389,4 @@ end
 if state.size == 0 or may_expire and ttl < IDLE_TTL / 2 then
     redis.call('pexpire', roster, IDLE_TTL)
 end
-return stays and describe() or nil
+return describe(not stays)

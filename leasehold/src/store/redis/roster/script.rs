@@ -143,6 +143,8 @@ pub(super) struct Reply {
     pub(super) policy: String,
     /// The holds that have recently been force-unlocked.
     pub(super) unlocked: Arc<[Unlocked]>,
+    /// The script has deleted the client's entry.
+    pub(super) has_left: bool,
 }
 
 impl Reply {
@@ -199,6 +201,7 @@ impl Reply {
             missing: number("missing")?,
             policy,
             unlocked,
+            has_left: number("has_left")? == 1,
         })
     }
 
