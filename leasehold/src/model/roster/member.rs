@@ -251,6 +251,12 @@ impl Member {
             checks.era = Some(reading.era.clone());
             checks.evictions = reading.evictions.map(|it| it.count);
         }
+        // A client that had left has an entry again, so its report and its era must change together.
+        let is_same_era = |last: &Taken| last.reading.era == reading.era;
+        let had_left = checks.era.as_deref() == Some(UNKNOWN_ERA);
+        if had_left && self.last_open.as_ref().is_some_and(is_same_era) {
+            checks.era = Some(reading.era.clone());
+        }
         let is_late = |previous: &Taken| sent_at > previous.received_at.after(USUAL_PAUSE);
         checks.has_missed_readings &= !is_settled;
         checks.has_missed_readings |=

@@ -236,3 +236,36 @@ fn a_client_that_has_left_before_a_restart_does_not_count_for_an_absent_one() {
         assert!(!second.is_held());
     });
 }
+
+#[test]
+fn a_client_that_leaves_again_does_not_count_for_an_absent_one() {
+    simulate(async {
+        let servers = Deployment::start(Topology::MovingAddress, "").await;
+        let (master, _) = servers.roles(0).await;
+        let (leaving, absent) = (connect(master).await, connect(master).await);
+        let (first, second) = (
+            lock(&leaving, "lock:a").await,
+            lock(&absent, "lock:b").await,
+        );
+        sleep(secs(2)).await;
+        let _silence = absent.impair(Effect::Silence);
+        let _lag = wire::impair(Scope::BetweenServers, Effect::Silence);
+        first.release().await.unwrap();
+        let _distance = leaving.impair(Effect::Delay(millis(100)));
+        let fields = || master.query::<u32>(&["HLEN", "leasehold:roster"]);
+        let with_entry = fields().await;
+        let crash = async {
+            for expected in [with_entry - 1, with_entry] {
+                while fields().await != expected {
+                    sleep(millis(1)).await;
+                }
+            }
+            // The client has read that its entry is back, and its next request is on its way.
+            sleep(millis(75)).await;
+            restart(master, millis(300)).await;
+        };
+        let _ = tokio::join!(leaving.client.close(), crash);
+        let _rival = lock(&connect(master).await, "lock:b").await;
+        assert!(!second.is_held());
+    });
+}
