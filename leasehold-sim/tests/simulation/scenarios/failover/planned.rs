@@ -129,7 +129,7 @@ fn a_release_that_is_redirected_to_a_promoted_replica_succeeds() {
     simulate(async {
         let shard = Shard::start(Topology::Cluster, 1).await;
         let holder = shard.connect().await;
-        let _active = activate(&holder).await;
+        activate(&holder).await.release().await.unwrap();
         let (_, others) = shard.servers.masters_by_owner(LOCK).await;
         let slow = Scope::Link(holder.host, others[0].port);
         let _slow = wire::impair(slow, Effect::Delay(millis(300)));
