@@ -207,8 +207,8 @@ async fn a_script_is_loaded_once_and_only_if_it_is_used() {
     // No call was rejected with NOSCRIPT and sent again.
     assert_eq!(server.calls("evalsha").await, 2 + 3 * 2 + 1);
     let memory: String = server.query(&["INFO", "memory"]).await;
-    // Three of them belong to the roster.
-    assert!(memory.contains("number_of_cached_scripts:7\r"), "{memory}");
+    // Three of them belong to the roster, and the test kit has opened its era with another.
+    assert!(memory.contains("number_of_cached_scripts:8\r"), "{memory}");
 }
 
 #[tokio::test]
