@@ -237,7 +237,8 @@ async fn failover_to_a_replica_that_did_not_acknowledge_loses_the_hold() {
     assert!(is_under_replicated(&error), "{error:?}");
     // Connecting waits for the paused host for a third of this timeout.
     let one = short_calls(1).connect_timeout(6 * SECOND);
-    let one = one.connect(&url).await.unwrap();
+    // By default, the holder would restore its lock.
+    let one = one.failover_grace_off().connect(&url).await.unwrap();
     let guard = one.mutex("x").ttl(LONG).lock().await.unwrap();
     master.kill();
     replicas[1].resume();
