@@ -209,9 +209,11 @@ impl Standing {
     }
 
     /// Returns the number of replicas that must acknowledge the deletion of the entry, if any.
-    pub(crate) fn awaited_on_leaving(&self) -> Option<u32> {
+    pub(crate) fn awaited_on_leaving(&self, is_closing: bool) -> Option<u32> {
         let fresh = self.current()?.replicas.fresh;
-        (fresh > 0 && self.applies() && self.lags_since.is_none()).then_some(fresh)
+        // An idle client with `replicas` may need its own `WAIT` at any time.
+        let may_wait = self.lags_since.is_none() && (is_closing || self.awaited == 0);
+        (fresh > 0 && self.applies() && may_wait).then_some(fresh)
     }
 
     /// Records whether that many replicas have acknowledged the latest reading.

@@ -301,7 +301,10 @@ impl Roster {
     async fn on_left(&self, connection: &Connection, reading: Reading, sent_at: Timestamp) {
         let received_at = Clock::Boot.now();
         // A replica that lacks the deletion may have been promoted, and the next reading would then show a doubt.
-        let replicas = self.state.lock().standing.awaited_on_leaving();
+        let replicas = {
+            let state = self.state.lock();
+            state.standing.awaited_on_leaving(state.has_departed)
+        };
         let wait = OptionFuture::from(replicas.map(|it| self.wait_for_replicas(connection, it)));
         let is_replicated = wait.await.unwrap_or(true);
         let state = &mut *self.state.lock();
