@@ -133,8 +133,14 @@ fn a_lease_ends_before_the_next_begins() {
             !late || matches!(released, Err(Error::Lost(_))),
             "{released:?}"
         );
-        next.await.unwrap();
         clock.join().unwrap();
+        // An expired key notifies nobody. The waiter counts its TTL from when it has read the reply, so
+        // its timer is late by any step of the clock before that.
+        while released.is_err() && !next.is_finished() {
+            advance(SECOND);
+            (0..20).for_each(|_| thread::yield_now());
+        }
+        next.await.unwrap();
         assert!(has_ended(&lease));
         assert_eq!(stats(&one).watched, 0);
     });
