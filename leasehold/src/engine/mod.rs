@@ -8,15 +8,16 @@
 //!
 //! | Level | Modules |
 //! |---|---|
-//! | 9 | [`admin`], [`election`], [`job`], [`multi`], [`redlock`], [`value`] |
-//! | 8 | [`acquire`](mod@acquire) |
-//! | 7 | [`release`], [`single_request`], [`work_loop`] |
-//! | 6 | [`state`], whose [`Engine`] owns the state of the levels below |
-//! | 5 | [`incident`], [`owner`] |
-//! | 4 | [`hold`] |
-//! | 3 | [`wait`], [`recovery`] |
-//! | 2 | [`send`] |
-//! | 1 | [`spec`], [`context`], [`stall`] |
+//! | 10 | [`admin`], [`election`], [`job`], [`multi`], [`redlock`], [`value`] |
+//! | 9 | [`acquire`](mod@acquire) |
+//! | 8 | [`release`], [`single_request`], [`work_loop`] |
+//! | 7 | [`state`], whose [`Engine`] owns the state of the levels below |
+//! | 6 | [`incident`], [`owner`] |
+//! | 5 | [`hold`] |
+//! | 4 | [`wait`], [`recovery`] |
+//! | 3 | [`send`] |
+//! | 2 | [`context`], [`stall`] |
+//! | 1 | [`spec`] |
 
 mod acquire;
 pub(crate) mod admin;

@@ -9,11 +9,11 @@ use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use super::context::departure::Departure;
+use super::context::recent_releases::RecentReleases;
 use super::context::shared::{Shared, SharedConfig};
 use super::context::shutdown::ShutdownReason;
 use super::hold::client_record::RecordRefresher;
 use super::hold::disconnect::disconnect_after_close;
-use super::hold::recent_releases::RecentReleases;
 use super::hold::restore::Restorer;
 use super::hold::watchdog::Watchdog;
 use super::incident::gauges::sample_gauges;

@@ -48,7 +48,7 @@ pub(crate) fn may_use(from: &str, to: &str) -> bool {
 }
 
 /// The levels of the engine, from the top. A module may use those of any level below its own.
-const ENGINE_LEVELS: [&[&str]; 9] = [
+const ENGINE_LEVELS: [&[&str]; 10] = [
     &[
         "admin",
         "election",
@@ -65,7 +65,8 @@ const ENGINE_LEVELS: [&[&str]; 9] = [
     &["hold"],
     &["recovery", "wait"],
     &["send"],
-    &["context", "spec", "stall"],
+    &["context", "stall"],
+    &["spec"],
 ];
 
 /// The levels of the CLI below `main.rs`, under the same rule.

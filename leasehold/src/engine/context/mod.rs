@@ -10,6 +10,7 @@ mod exit_work;
 pub(super) mod oldest;
 pub(super) mod prune;
 pub(super) mod reaper;
+pub(super) mod recent_releases;
 pub(super) mod repeats;
 pub(super) mod retry;
 pub(super) mod shared;

@@ -8,7 +8,6 @@ pub(super) mod lease_set;
 mod new_holds;
 pub(super) mod pending;
 pub(super) mod quorum_loss;
-pub(super) mod recent_releases;
 pub(super) mod restore;
 mod schedule;
 pub(super) mod scope;

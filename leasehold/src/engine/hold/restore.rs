@@ -9,8 +9,8 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, FutureExt};
 
 use super::granted::Hold;
-use super::recent_releases::RecentReleases;
 use super::watchdog::{Watchdog, renewal};
+use crate::engine::context::recent_releases::RecentReleases;
 use crate::engine::context::shared::Shared;
 use crate::engine::send::dispatch;
 use crate::engine::spec::hold::HoldSpec;

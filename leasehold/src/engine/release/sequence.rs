@@ -12,10 +12,10 @@ use futures_util::future::{BoxFuture, FutureExt, OptionFuture};
 use tracing::Span;
 
 use super::hand_off::HandOff;
+use crate::engine::context::recent_releases::RecentReleases;
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
 use crate::engine::hold::quorum_loss::{QuorumLoss, report_loss};
-use crate::engine::hold::recent_releases::RecentReleases;
 use crate::engine::owner::state::Releasing;
 use crate::engine::send::{custody, dispatch};
 use crate::engine::spec::hold::HoldSpec;
