@@ -9,7 +9,6 @@ use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use super::context::departure::Departure;
-use super::context::recent_releases::RecentReleases;
 use super::context::shared::{Shared, SharedConfig};
 use super::context::shutdown::ShutdownReason;
 use super::hold::client_record::RecordRefresher;
@@ -175,11 +174,6 @@ impl Engine {
             #[cfg(feature = "__test-util")]
             test_defaults: std::sync::OnceLock::new(),
         })
-    }
-
-    /// Returns where a release must be recorded, if a failover can undo it.
-    pub(super) fn recent_releases(&self) -> Option<Arc<RecentReleases>> {
-        self.restorer.as_ref()?.releases()
     }
 
     pub(crate) fn id(&self) -> ClientId {

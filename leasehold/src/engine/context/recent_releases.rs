@@ -1,6 +1,7 @@
 //! The latest releases of a client, which a promoted replica may lack.
 
 use std::collections::VecDeque;
+use std::sync::OnceLock;
 
 use crate::engine::spec::hold::HoldSpec;
 use crate::model::Timestamp;
@@ -10,13 +11,18 @@ use crate::sync::Mutex;
 /// Limits the memory, and the requests after a failover.
 const MAX_RELEASES: usize = 1024;
 
-/// Each release with the time at which its key would have expired.
+/// Each release with the time at which its key would have expired. The list exists once the client has seen a replica.
 #[derive(Default)]
-pub(in crate::engine) struct RecentReleases(Mutex<VecDeque<(HoldSpec, Timestamp)>>);
+pub(in crate::engine) struct RecentReleases(OnceLock<Mutex<VecDeque<(HoldSpec, Timestamp)>>>);
 
 impl RecentReleases {
+    pub(in crate::engine) fn start_recording(&self) {
+        self.0.get_or_init(Mutex::default);
+    }
+
     /// Records a release that the store has confirmed.
     pub(in crate::engine) fn record(&self, spec: &HoldSpec, clock: Clock) {
+        let Some(list) = self.0.get() else { return };
         let ttl = spec.initial_ttl();
         if spec.lease(ttl, false).is_none() {
             return;
@@ -28,7 +34,7 @@ impl RecentReleases {
             entry: None,
             ..spec.clone()
         };
-        let (mut list, now) = (self.0.lock(), clock.now());
+        let (mut list, now) = (list.lock(), clock.now());
         if list.len() == MAX_RELEASES {
             list.pop_front();
         }
@@ -36,7 +42,10 @@ impl RecentReleases {
     }
 
     pub(in crate::engine) fn unexpired(&self, now: Timestamp) -> Vec<HoldSpec> {
-        let list = self.0.lock();
+        let Some(list) = self.0.get() else {
+            return vec![];
+        };
+        let list = list.lock();
         let releases = list.iter().filter(|(_, end)| now < *end);
         releases.map(|(spec, _)| spec.clone()).collect()
     }

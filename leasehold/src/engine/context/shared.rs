@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use super::counters::Counters;
 use super::reaper::Reaper;
+use super::recent_releases::RecentReleases;
 use super::repeats::Repeats;
 use super::shutdown::Shutdown;
 use super::suspension::StoppedTime;
@@ -34,6 +35,7 @@ pub(crate) struct Shared {
     /// Set if the client has a failover grace.
     pub(crate) longest_lease: Option<Duration>,
     pub(crate) reaper: Arc<Reaper>,
+    pub(in crate::engine) recent_releases: RecentReleases,
     /// The runtime of the watchdog, unless that is the client's own.
     renewal_runtime: Option<Handle>,
     pub(crate) stopped_time: Arc<StoppedTime>,
@@ -71,6 +73,7 @@ impl Shared {
             repeats: Repeats::new(store.clock(), reconnects),
             slow_poll: AtomicBool::new(slow_poll_default()),
             reaper: Reaper::new(Runtime::current()),
+            recent_releases: RecentReleases::default(),
             stopped_time: Arc::new(match renewal_runtime {
                 Some(_) => StoppedTime::recording(),
                 None => StoppedTime::default(),

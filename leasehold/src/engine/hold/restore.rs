@@ -2,15 +2,14 @@
 //!
 //! The store decides when to do so, by the [rules of the roster](crate::model::roster).
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt};
 
 use super::granted::Hold;
 use super::watchdog::{Watchdog, renewal};
-use crate::engine::context::recent_releases::RecentReleases;
 use crate::engine::context::shared::Shared;
 use crate::engine::send::dispatch;
 use crate::engine::spec::hold::HoldSpec;
@@ -41,8 +40,6 @@ pub(crate) struct Restorer {
     new_era_at: AtomicU64,
     /// The holds that checks have lost, and until when each may delay other clients.
     lost: Mutex<Vec<(Arc<Hold>, Timestamp)>>,
-    /// Exists once the client has seen a replica.
-    releases: OnceLock<Arc<RecentReleases>>,
 }
 
 /// The result of one attempt to write a hold again.
@@ -79,7 +76,7 @@ impl Holder for Restorer {
     }
 
     fn on_replica(&self) {
-        self.releases.get_or_init(Arc::default);
+        self.shared.recent_releases.start_recording();
     }
 
     fn check(
@@ -92,8 +89,7 @@ impl Holder for Restorer {
 
     fn repeat_releases(&self) -> BoxFuture<'_, ()> {
         let Shared { store, clock, .. } = &*self.shared;
-        let recent = self.releases().map(|it| it.unexpired(clock.now()));
-        let mut specs = recent.unwrap_or_default();
+        let mut specs = self.shared.recent_releases.unexpired(clock.now());
         // Another library may use the ID of an adopted hold again.
         specs.retain(|it| ClientId::of(&it.id) == Some(self.client) && store.is_checking(&it.name));
         let release = |spec| {
@@ -124,7 +120,6 @@ impl Restorer {
             subscriptions: Arc::clone(subscriptions),
             new_era_at: AtomicU64::new(0),
             lost: Mutex::default(),
-            releases: OnceLock::new(),
         });
         subscriptions.set_holder(Arc::<Self>::downgrade(&restorer));
         restorer
@@ -134,10 +129,6 @@ impl Restorer {
     /// `sent_at`. Call this once the watchdog has the hold.
     pub(in crate::engine) fn has_new_era_since(&self, sent_at: Timestamp) -> bool {
         self.new_era_at.load(Ordering::SeqCst) > millis(sent_at.since_origin())
-    }
-
-    pub(in crate::engine) fn releases(&self) -> Option<Arc<RecentReleases>> {
-        self.releases.get().cloned()
     }
 
     async fn run(&self, restore: Restore, may_follow_restart: bool) -> Checked {

@@ -13,7 +13,6 @@ use super::before_release::OutcomeWrite;
 use super::sequence::{Release, return_evicted_permits};
 use crate::engine::context::exit::warn_unreleased_lock;
 use crate::engine::context::reaper::{Cleanup, Work};
-use crate::engine::context::recent_releases::RecentReleases;
 use crate::engine::context::retry::{retry, retry_write};
 use crate::engine::context::shared::Shared;
 use crate::engine::context::shutdown::{CloseWatch, ShutdownReason};
@@ -100,7 +99,6 @@ struct BackgroundRelease {
     watchdog: Arc<Watchdog>,
     turns: Arc<Turns>,
     after: Option<OutcomeWrite>,
-    recent: Option<Arc<RecentReleases>>,
     /// Exists if the hold has an owner.
     releasing: Option<Arc<Releasing>>,
     /// `None` once the release has finished.
@@ -120,7 +118,6 @@ impl BackgroundRelease {
             watchdog: Arc::clone(&engine.watchdog),
             turns: Arc::clone(&engine.turns),
             after: None,
-            recent: engine.recent_releases(),
             releasing,
             cleanup: Some(cleanup),
         }
@@ -305,8 +302,7 @@ impl Drop for BackgroundRelease {
         let shared = &self.shared;
         let spec = &*self.spec;
         if let Some(cleanup) = self.cleanup.take() {
-            let (after, recent) = (self.after.take(), self.recent.take());
-            let release = release_at_exit(Arc::clone(shared), spec.clone(), after, recent);
+            let release = release_at_exit(Arc::clone(shared), spec.clone(), self.after.take());
             match shared.finish_at_exit(cleanup, release) {
                 Ok(()) => return,
                 Err(Error::Closed(_)) => {}
@@ -324,7 +320,6 @@ async fn release_at_exit(
     shared: Arc<Shared>,
     spec: HoldSpec,
     after: Option<OutcomeWrite>,
-    recent: Option<Arc<RecentReleases>>,
 ) -> Result<()> {
     if let Some(outcome) = after {
         outcome.ended().await;
@@ -338,10 +333,10 @@ async fn release_at_exit(
         }
     };
     let result = retry(shared.clock, options.deadline, attempt).await;
-    if !matches!(result, Ok(Ok(_))) {
+    if matches!(result, Ok(Ok(_))) {
+        shared.recent_releases.record(&spec, shared.clock);
+    } else {
         spec.leave_to_recovery();
-    } else if let Some(recent) = recent {
-        recent.record(&spec, shared.clock);
     }
     spec.unregister();
     result?.map(drop)

@@ -12,7 +12,6 @@ use futures_util::future::{BoxFuture, FutureExt, OptionFuture};
 use tracing::Span;
 
 use super::hand_off::HandOff;
-use crate::engine::context::recent_releases::RecentReleases;
 use crate::engine::context::shared::Shared;
 use crate::engine::hold::Hold;
 use crate::engine::hold::quorum_loss::{QuorumLoss, report_loss};
@@ -43,7 +42,6 @@ pub(in crate::engine) struct Release {
     target: Target,
     hand_off: Option<HandOff>,
     quorum: Option<Arc<QuorumLoss>>,
-    recent: Option<Arc<RecentReleases>>,
     /// An earlier request may have freed the hold while its lease was valid.
     may_have_freed: AtomicBool,
     outcome: ReleaseOutcome,
@@ -100,7 +98,6 @@ impl Release {
             target,
             hand_off: None,
             quorum: None,
-            recent: engine.recent_releases(),
             may_have_freed: AtomicBool::new(false),
             outcome: ReleaseOutcome::Unconfirmed,
         }
@@ -216,9 +213,7 @@ impl Release {
         if is_complete {
             spec.unregister();
             custody::on_release(shared, spec);
-            if let Some(recent) = &self.recent {
-                recent.record(spec, shared.clock);
-            }
+            shared.recent_releases.record(spec, shared.clock);
         }
         is_complete
     }
