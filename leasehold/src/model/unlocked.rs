@@ -11,9 +11,11 @@ pub(crate) struct Unlocked(u32);
 
 impl Unlocked {
     pub(crate) fn new(name: &Name, hold: &HoldId) -> Self {
-        Self(crc32fast::hash(
-            format!("{} {}", name.as_str(), hold.as_str()).as_bytes(),
-        ))
+        let mut checksum = crc32fast::Hasher::new();
+        for part in [name.as_str(), " ", hold.as_str()] {
+            checksum.update(part.as_bytes());
+        }
+        Self(checksum.finalize())
     }
 
     pub(crate) fn parse(text: &str) -> Option<Self> {
