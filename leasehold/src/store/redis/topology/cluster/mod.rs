@@ -39,6 +39,9 @@ use crate::sync::Mutex;
 /// The delay between refreshes starts here, and doubles while the slot map is unchanged.
 const MIN_REFRESH_DELAY: Duration = Duration::from_millis(50);
 
+/// The longest time for which a redirected request waits for a refresh, which itself waits for slow masters.
+const MAX_MAP_WAIT: Duration = Duration::from_secs(1);
+
 /// The connections to a cluster. Dropping it closes them.
 pub(crate) struct Cluster {
     shared: Arc<ClusterState>,
@@ -259,9 +262,9 @@ impl Cluster {
                 let _ = routes.changed().await;
             }
         };
-        // A refresh waits for slow masters, but the request needs time too.
+        // The request needs time too.
         let now = Clock::Boot.now();
-        let limit = now.after((refresh::MAX_REFRESH_DELAY * 4).min(deadline.since(now) / 2));
+        let limit = now.after(MAX_MAP_WAIT.min(deadline.since(now) / 2));
         Clock::Boot.timeout_at(limit, is_known).await;
     }
 
@@ -394,7 +397,8 @@ impl ClusterState {
         for address in layout.slots.servers().into_iter().chain(target) {
             servers.insert(address.clone(), self.master_at(address, &layout, &old)?);
         }
-        // Whoever the successors wake must find the new routes, and no request may reach them earlier.
+        // Both steps share one lock. A successor must inherit its roster before any request reaches it, and the
+        // callers that this wakes must find the new routes.
         self.routes.send_modify(|routes| {
             *routes = Arc::new(Routes { layout, servers });
             routes.inherit_rosters(&old);

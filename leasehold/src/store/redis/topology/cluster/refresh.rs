@@ -14,7 +14,7 @@ use crate::telemetry::log;
 
 /// How often the slot map is refreshed while the cluster is healthy.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
-pub(super) const MAX_REFRESH_DELAY: Duration = Duration::from_millis(250);
+const MAX_REFRESH_DELAY: Duration = Duration::from_millis(250);
 
 /// Up to this many masters are all asked for their maps, because digests would save little.
 const FEW_MASTERS: usize = 3;
