@@ -108,7 +108,7 @@ impl Server {
         let roster = self.data.roster.as_mut().unwrap();
         let (era, is_closed) = (roster.era.to_string(), roster.opened_at.is_none());
         let returns = question.checked.as_deref().is_some_and(|it| it != era);
-        roster.returned[client] |= returns;
+        roster.returned[client] |= returns && question.is_expected;
         if let Some(report) = question
             .report
             .filter(|_| is_closed && flaw != Some(Flaw::NoReports))

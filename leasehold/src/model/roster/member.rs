@@ -16,6 +16,8 @@ pub(crate) struct Member {
     latest: Option<Taken>,
     /// The latest reading of an open era in which the holds were checked.
     last_open: Option<Taken>,
+    /// That reading has counted this client, and the client has not left since.
+    is_expected: bool,
     /// The connection is newer than that reading.
     has_reconnected: bool,
     /// The client has holds that this master has not granted to it.
@@ -100,6 +102,7 @@ impl Member {
             leases_end: now,
             latest: None,
             last_open: None,
+            is_expected: false,
             has_reconnected: false,
             has_inherited_holds: false,
             is_outdated: false,
@@ -199,6 +202,7 @@ impl Member {
                 // No lease has begun since the server lost its data.
                 remaining: last.leases_end().since(now).min(last.reading.longest_lease),
             }),
+            is_expected: self.is_expected,
             has_reconnected: self.has_reconnected,
         }
     }
@@ -208,22 +212,17 @@ impl Member {
         self.is_outdated = true;
     }
 
-    /// Records that the master has deleted the entry, but that a replica may keep it. The client must leave again.
+    /// Records that the master has deleted the entry. A client that stays active must leave or enter again.
     ///
     /// Newer reports do not expect this client, so it must not count as returned. Its own report of the `reading`
     /// after the deletion replaces the older ones, which do expect it.
-    pub(crate) fn on_unconfirmed_leave(
-        &mut self,
-        reading: Reading,
-        sent_at: Timestamp,
-        received_at: Timestamp,
-    ) {
+    pub(crate) fn on_left(&mut self, reading: Reading, sent_at: Timestamp, received_at: Timestamp) {
         self.last_open = reading.pause.is_none().then_some(Taken {
             reading,
             sent_at,
             received_at,
         });
-        self.checks.era = Some(UNKNOWN_ERA.into());
+        self.is_expected = false;
         self.repeat_reading();
     }
 
@@ -251,12 +250,6 @@ impl Member {
             checks.era = Some(reading.era.clone());
             checks.evictions = reading.evictions.map(|it| it.count);
         }
-        // A client that had left has an entry again, so its report and its era must change together.
-        let is_same_era = |last: &Taken| last.reading.era == reading.era;
-        let had_left = checks.era.as_deref() == Some(UNKNOWN_ERA);
-        if had_left && self.last_open.as_ref().is_some_and(is_same_era) {
-            checks.era = Some(reading.era.clone());
-        }
         let is_late = |previous: &Taken| sent_at > previous.received_at.after(USUAL_PAUSE);
         checks.has_missed_readings &= !is_settled;
         checks.has_missed_readings |=
@@ -274,6 +267,7 @@ impl Member {
         };
         if is_checked && taken.reading.pause.is_none() {
             self.last_open = Some(taken.clone());
+            self.is_expected = true;
             self.has_reconnected &= !question.has_reconnected;
         }
         self.latest = Some(taken);

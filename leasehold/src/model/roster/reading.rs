@@ -26,6 +26,8 @@ pub(crate) struct Question {
     pub(crate) ends: Option<EraId>,
     pub(crate) has_evicted_lock: bool,
     pub(crate) report: Option<Report>,
+    /// The client was in the last open roster, so it counts among those that a report waits for.
+    pub(crate) is_expected: bool,
     pub(crate) has_reconnected: bool,
 }
 

@@ -1,5 +1,6 @@
 //! Clients with the default settings on a server that restarts, is flushed, or evicts keys.
 
+mod absence;
 mod eviction;
 mod kinds;
 mod pauses;

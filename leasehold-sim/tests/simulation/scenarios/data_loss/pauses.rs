@@ -5,8 +5,7 @@ use leasehold_sim::{Client, Error, UnavailableKind};
 
 use super::{Loss, USUAL_PAUSE, connect, is_busy, lock, restart, time_to_lock};
 use crate::scenarios::support::{App, millis, secs};
-use crate::world::deployment::{Deployment, Topology};
-use crate::world::link::{Effect, Scope};
+use crate::world::link::Effect;
 use crate::world::runner::simulate;
 use crate::world::server::{DURABLE, Server};
 use crate::world::timeline::count_warnings;
@@ -183,89 +182,5 @@ fn a_long_wait_names_the_pause() {
         let waited = time_to_lock(&connect(server).await).await;
         assert!((secs(119)..secs(126)).contains(&waited), "{waited:?}");
         assert_eq!(count_warnings("a minute; the master pauses new locks"), 1);
-    });
-}
-
-#[test]
-fn a_client_that_leaves_a_restarted_server_counts_only_for_itself() {
-    simulate(async {
-        let servers = Deployment::start(Topology::MovingAddress, "").await;
-        let (master, _) = servers.roles(0).await;
-        let [leaving, absent] = [connect(master).await, connect(master).await];
-        let (first, second) = (
-            lock(&leaving, "lock:a").await,
-            lock(&absent, "lock:b").await,
-        );
-        sleep(secs(2)).await;
-        let _silence = absent.impair(Effect::Silence);
-        first.release().await.unwrap();
-        restart(master, millis(300)).await;
-        leaving.client.close().await;
-        let _rival = lock(&connect(master).await, "lock:b").await;
-        assert!(!second.is_held());
-    });
-}
-
-#[test]
-fn a_client_that_has_left_before_a_restart_does_not_count_for_an_absent_one() {
-    simulate(async {
-        let servers = Deployment::start(Topology::MovingAddress, "").await;
-        let (master, _) = servers.roles(0).await;
-        let (leaving, absent) = (connect(master).await, connect(master).await);
-        let (first, second) = (
-            lock(&leaving, "lock:a").await,
-            lock(&absent, "lock:b").await,
-        );
-        let witness = connect(master).await;
-        let _third = lock(&witness, "lock:c").await;
-        sleep(secs(2)).await;
-        let _silence = absent.impair(Effect::Silence);
-        let _lag = wire::impair(Scope::BetweenServers, Effect::Silence);
-        first.release().await.unwrap();
-        let crash = async {
-            sleep(millis(100)).await;
-            // A longer lease causes a reading, which lacks the client that is waiting for the replica.
-            let longer = witness.client.mutex("lock:d").ttl(secs(31));
-            tokio::join!(longer.try_lock(), async {
-                sleep(millis(100)).await;
-                restart(master, millis(300)).await;
-            })
-        };
-        let _ = tokio::join!(leaving.client.close(), crash);
-        let _rival = lock(&connect(master).await, "lock:b").await;
-        assert!(!second.is_held());
-    });
-}
-
-#[test]
-fn a_client_that_leaves_again_does_not_count_for_an_absent_one() {
-    simulate(async {
-        let servers = Deployment::start(Topology::MovingAddress, "").await;
-        let (master, _) = servers.roles(0).await;
-        let (leaving, absent) = (connect(master).await, connect(master).await);
-        let (first, second) = (
-            lock(&leaving, "lock:a").await,
-            lock(&absent, "lock:b").await,
-        );
-        sleep(secs(2)).await;
-        let _silence = absent.impair(Effect::Silence);
-        let _lag = wire::impair(Scope::BetweenServers, Effect::Silence);
-        first.release().await.unwrap();
-        let _distance = leaving.impair(Effect::Delay(millis(100)));
-        let fields = || master.query::<u32>(&["HLEN", "leasehold:roster"]);
-        let with_entry = fields().await;
-        let crash = async {
-            for expected in [with_entry - 1, with_entry] {
-                while fields().await != expected {
-                    sleep(millis(1)).await;
-                }
-            }
-            // The client has read that its entry is back, and its next request is on its way.
-            sleep(millis(75)).await;
-            restart(master, millis(300)).await;
-        };
-        let _ = tokio::join!(leaving.client.close(), crash);
-        let _rival = lock(&connect(master).await, "lock:b").await;
-        assert!(!second.is_held());
     });
 }

@@ -299,24 +299,21 @@ impl Roster {
     }
 
     async fn on_left(&self, connection: &Connection, reading: Reading, sent_at: Timestamp) {
-        let received_at = Clock::Boot.now();
-        // A replica that lacks the deletion may have been promoted, and the next reading would then show a doubt.
         let replicas = {
-            let state = self.state.lock();
+            let state = &mut *self.state.lock();
+            if let Some(member) = &mut state.member {
+                member.on_left(reading, sent_at, Clock::Boot.now());
+            }
             state.standing.awaited_on_leaving(state.has_departed)
         };
+        // A replica that lacks the deletion may have been promoted, and the next reading would then show a doubt.
         let wait = OptionFuture::from(replicas.map(|it| self.wait_for_replicas(connection, it)));
         let is_replicated = wait.await.unwrap_or(true);
         let state = &mut *self.state.lock();
         state.failure = None;
-        match &mut state.member {
-            Some(member) if !is_replicated => {
-                member.on_unconfirmed_leave(reading, sent_at, received_at);
-            }
-            Some(member) if member.is_used_again() && !state.has_departed => {
-                member.repeat_reading();
-            }
-            _ => state.become_idle(),
+        let is_used = state.member.as_ref().is_some_and(Member::is_used_again);
+        if is_replicated && (state.has_departed || !is_used) {
+            state.become_idle();
         }
     }
 

@@ -276,8 +276,8 @@ end
 
 -- node         the server's ID in its cluster, or empty
 -- lease        the client's longest lease
--- checked      the era in which it has checked its holds, or empty if it has had none.
---              It is ? if no report expects it, because its holds are from another master, or it has left
+-- checked      the era in which it has checked its holds, or empty if it has had none
+-- is_expected  1 if it was in the last open roster that it has read, and has not left since
 -- owed         for how long its lost guards may still be in use
 -- ends         an era that must end, because the client has found a key missing
 -- was_evicted  1 if the server has evicted one of its locks
@@ -289,8 +289,8 @@ end
 -- has_grace    1 if a failover grace covers its leases on a replaced master
 -- Returns true if the client should not leave yet. It may have to follow a failover. In a new era, it must check in first,
 -- so that it counts once among those that have returned, and repeats its releases.
-local function read(node, lease, checked, owed, ends, was_evicted, report_at, report_size, report_left, listed_in, listed,
-                    replicas, is_confirmed, has_grace)
+local function read(node, lease, checked, is_expected, owed, ends, was_evicted, report_at, report_size, report_left,
+                    listed_in, listed, replicas, is_confirmed, has_grace)
     local run_id, replication = field(info('server'), 'run_id'), info('replication')
     if is_foreign(node, replication) then
         redis.call('del', roster)
@@ -315,7 +315,7 @@ local function read(node, lease, checked, owed, ends, was_evicted, report_at, re
 
     local seen, _, blocked_until = parse_entry(redis.call('hget', roster, client))
     local returns = checked ~= '' and checked ~= state.era_id
-    if returns and checked ~= '?' and (cause or not seen or seen < state.start) then
+    if returns and is_expected == '1' and (cause or not seen or seen < state.start) then
         state.returned = state.returned + 1
     end
     if not is_open and tonumber(report_at) > state.known_at then

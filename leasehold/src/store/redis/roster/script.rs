@@ -79,6 +79,7 @@ impl Target<'_> {
         call.arg(node)
             .number(millis(question.longest_lease))
             .arg(question.checked.as_deref().unwrap_or_default())
+            .number(u8::from(question.is_expected))
             .number(millis(extras.owed))
             .arg(question.ends.as_deref().unwrap_or_default())
             .number(u8::from(question.has_evicted_lock))
