@@ -33,7 +33,7 @@ mod threads;
 pub use shuttle;
 
 pub use client::Client;
-pub use error::{Error, Result};
+pub use error::{Error, OptionalExtension, Result};
 pub use lock::{Lease, Member, MultiLock, Mutex, MutexGuard, RedLock};
 pub use model::lease::LeaseState;
 pub use store::memory::Memory;

@@ -41,8 +41,8 @@ mod threads;
 
 pub use client::{Client, ClientBuilder};
 pub use error::{
-    Answer, ConfigError, Error, Loss, LostError, Pause, QuorumError, Refusal, Result, TimeoutError,
-    UnavailableKind,
+    Answer, ConfigError, Error, Loss, LostError, OptionalExtension, Pause, QuorumError, Refusal,
+    Result, TimeoutError, UnavailableKind,
 };
 pub use lock::{
     FairMutex, Job, JobOutcome, Leadership, Lease, Member, MultiLock, Mutex, MutexGuard, OldValue,

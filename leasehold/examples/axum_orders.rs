@@ -18,7 +18,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use leasehold::{Client, ValueGuard};
+use leasehold::{Client, OptionalExtension, ValueGuard};
 use tokio::net::TcpListener;
 use tokio_util::task::TaskTracker;
 
@@ -97,7 +97,11 @@ async fn pay(State(app): State<App>, Path(id): Path<u64>) -> Result<Reply, LockE
     // The lock's value is the state of the order. A real service keeps that in its database.
     let order = app.client.value_mutex(&format!("lock:orders:{id}"));
     // The wait also limits how long the call retries during an outage.
-    let Some(guard) = order.try_lock_for(Duration::from_secs(2)).await? else {
+    let Some(guard) = order
+        .try_lock_for(Duration::from_secs(2))
+        .await
+        .optional()?
+    else {
         return Ok((StatusCode::CONFLICT, "the order is being processed\n"));
     };
 

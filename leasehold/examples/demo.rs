@@ -10,7 +10,7 @@
 use std::error::Error;
 use std::time::Duration;
 
-use leasehold::{Client, WorkOutcome};
+use leasehold::{Client, OptionalExtension, WorkOutcome};
 use tokio::time::{Instant, sleep};
 
 const NAME: &str = "lock:leasehold-demo";
@@ -30,7 +30,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     println!("A acquires {NAME} with a TTL of {TTL:?}");
 
     let contender = b.mutex(NAME);
-    if contender.try_lock().await?.is_none() {
+    if contender.try_lock().await.optional()?.is_none() {
         println!("B finds it busy, and waits");
     }
     let waiter = tokio::spawn(async move { contender.lock().await });

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use leasehold::{Client, ValueGuard, escape_name};
+use leasehold::{Client, OptionalExtension, ValueGuard, escape_name};
 use tokio::time::sleep;
 use tokio_util::task::TaskTracker;
 
@@ -72,7 +72,8 @@ async fn pay(app: &App, key: &str) -> Result<String> {
         .value_mutex(&name)
         .value_ttl(Duration::from_secs(24 * 3600))
         .try_lock_for(Duration::from_secs(5))
-        .await?
+        .await
+        .optional()?
         .ok_or("the request is still being processed")?;
 
     // If this request is canceled, the task keeps the lock. Otherwise a retry could ask the provider

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::time::Duration;
 
-use leasehold::{Client, Mutex, MutexGuard};
+use leasehold::{Client, Mutex, MutexGuard, OptionalExtension};
 use tokio::sync::watch;
 
 const PARTITIONS: usize = 16;
@@ -117,7 +117,7 @@ async fn hold_up_to(count: usize, locks: &[Mutex], owned: &mut Owned) -> leaseho
     for (number, lock) in locks.iter().enumerate() {
         if owned.len() < count
             && !owned.contains_key(&number)
-            && let Some(guard) = lock.try_lock().await?
+            && let Some(guard) = lock.try_lock().await.optional()?
         {
             owned.insert(number, guard);
         }

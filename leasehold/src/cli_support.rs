@@ -41,11 +41,11 @@ pub fn is_recovering(client: &Client, name: &str) -> bool {
 
 /// Like [`Job::try_start_for`], but calls `retry` if the mutex is still busy after `wait`, or with
 /// the rest of a failover grace. While that returns a delay, this sleeps and asks for the same
-/// period again. A pause that ends early also ends its sleep.
+/// period again. A pause that ends early also ends its sleep. Returns the reason for a period that it skips.
 ///
 /// # Errors
 ///
-/// Returns the same errors as [`Job::try_start_for`].
+/// Returns the errors of [`Job::try_start_for`], apart from `Busy`.
 pub async fn try_start_job(
     job: &Job,
     wait: Duration,

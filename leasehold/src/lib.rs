@@ -29,8 +29,8 @@ mod threads;
 
 pub use client::{Client, ClientBuilder, CloseReport};
 pub use error::{
-    Answer, ConfigError, Error, Loss, LostError, Pause, QuorumError, Refusal, Result, TimeoutError,
-    UnavailableKind,
+    Answer, ConfigError, Error, Loss, LostError, OptionalExtension, Pause, QuorumError, Refusal,
+    Result, TimeoutError, UnavailableKind,
 };
 pub use lock::{ActiveRun, WorkOutcome, WorkResult, fair, guard};
 pub use lock::{

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Permit};
+use leasehold::{Client, OptionalExtension, Permit};
 use tokio::time::Instant;
 
 use super::proxy::Proxy;
@@ -52,7 +52,7 @@ async fn sample(client: &Client, name: &str) -> Result<(usize, Duration), BoxErr
     semaphore.set_permits(PERMITS).await?;
     let acquire = |_| {
         let semaphore = semaphore.clone();
-        async move { semaphore.try_acquire_for(WAIT).await }
+        async move { semaphore.try_acquire_for(WAIT).await.optional() }
     };
     let start = Instant::now();
     let permits = join_all((0..TASKS).map(acquire).collect()).await?;

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::fmt::Display;
 use std::time::Duration;
 
-use leasehold::{Client, Error, Latch, Semaphore};
+use leasehold::{Client, Error, Latch, OptionalExtension, Semaphore};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -163,17 +163,18 @@ async fn acquire(
     permits: u32,
     wait_limit: WaitLimit,
 ) -> Result<bool, Error> {
-    match wait_limit {
-        WaitLimit::Unbounded => semaphore.acquire_many(permits).await.map(|()| true),
+    let result = match wait_limit {
+        WaitLimit::Unbounded => semaphore.acquire_many(permits).await,
         WaitLimit::NoWait => semaphore.try_acquire_many(permits).await,
         WaitLimit::Timeout(wait) => semaphore.try_acquire_many_for(permits, wait).await,
-    }
+    };
+    Ok(result.optional()?.is_some())
 }
 
 async fn wait(latch: &Latch, wait_limit: WaitLimit) -> Result<bool, Error> {
     match wait_limit {
         WaitLimit::Unbounded => latch.wait().await.map(|()| true),
         WaitLimit::NoWait => Ok(latch.count().await? == 0),
-        WaitLimit::Timeout(wait) => latch.try_wait_for(wait).await,
+        WaitLimit::Timeout(wait) => Ok(latch.try_wait_for(wait).await.optional()?.is_some()),
     }
 }

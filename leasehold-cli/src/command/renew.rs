@@ -1,6 +1,6 @@
 //! `leasehold renew`.
 
-use leasehold::{Client, Error};
+use leasehold::{Client, Error, OptionalExtension};
 
 use crate::config::{Renew, StoreConfig};
 use crate::connect::client::dry_run_client;
@@ -21,7 +21,7 @@ pub(super) async fn renew(client: &Client, task: Renew) -> Result<Exit, CommandE
 pub(super) async fn validate(store: &StoreConfig, task: &Renew) -> Result<(), Error> {
     let client = dry_run_client(store, "");
     let mutex = client.mutex(&task.lock.name).fixed_lease(task.lease);
-    let result = mutex.try_lock().await.map(drop);
+    let result = mutex.try_lock().await.optional().map(drop);
     client.close().await;
     result
 }

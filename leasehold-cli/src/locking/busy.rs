@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error, RedLock, Refusal, Status};
+use leasehold::{Client, Error, OptionalExtension, RedLock, Refusal, Status};
 use tokio::task::JoinSet;
 use tracing::instrument::WithSubscriber;
 use tracing::subscriber::NoSubscriber;
@@ -39,7 +39,7 @@ pub(crate) async fn check_available(client: &Client, names: &[String]) -> Result
             let probe = client.wait_until_free(&name, Duration::ZERO);
             tokio::select! {
                 // The CLI ignores whether the lock is free, so a warning about that would mislead.
-                read = probe.with_subscriber(NoSubscriber::new()) => replied(read),
+                read = probe.with_subscriber(NoSubscriber::new()) => replied(read.optional()),
                 // This retries for longer, but has one key, so it works while a slot migrates.
                 Ok(()) = async { replied(mutex.is_locked().await) } => Ok(()),
             }
@@ -48,7 +48,7 @@ pub(crate) async fn check_available(client: &Client, names: &[String]) -> Result
     reads.join_all().await.into_iter().collect()
 }
 
-fn replied(read: Result<bool, Error>) -> Result<(), Error> {
+fn replied<T>(read: Result<T, Error>) -> Result<(), Error> {
     match read {
         // A key of another type and a narrow ACL cause these replies.
         Ok(_) | Err(Error::Protocol(_) | Error::Refused(Refusal::Permission(_))) => Ok(()),

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold::{
     ActiveRun, Client, Error, HoldId, LeaderGuard, Lease, LockKind, Member, MultiGuard, MultiLock,
-    MutexGuard, Permit, PermitSemaphore, ReadGuard, RedLock, RedLockGuard, RwLock, Token, Wire,
-    WriteGuard,
+    MutexGuard, OptionalExtension, Permit, PermitSemaphore, ReadGuard, RedLock, RedLockGuard,
+    RwLock, Token, Wire, WriteGuard,
 };
 use tokio::time::{Instant, sleep};
 
@@ -43,10 +43,11 @@ pub(crate) enum AnyGuard {
 macro_rules! acquire_within {
     ($lock:expr, $wait_limit:expr, $unbounded:ident, $no_wait:ident, $timeout:ident) => {
         match $wait_limit {
-            WaitLimit::Unbounded => $lock.$unbounded().await.map(Some),
+            WaitLimit::Unbounded => $lock.$unbounded().await,
             WaitLimit::NoWait => $lock.$no_wait().await,
             WaitLimit::Timeout(wait) => $lock.$timeout(wait).await,
         }
+        .optional()
     };
 }
 

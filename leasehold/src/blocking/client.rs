@@ -317,7 +317,8 @@ impl Client {
             .call(self.driver.client.force_unlock_hold(name, hold))
     }
 
-    /// Waits up to `wait` until the lock named `name` has no holder. Returns `false` on timeout.
+    /// Waits up to `wait` until the lock named `name` has no holder. Fails with
+    /// [`Busy`](crate::Error::Busy) on timeout.
     ///
     /// See the async [`wait_until_free`](crate::Client::wait_until_free).
     ///
@@ -325,7 +326,7 @@ impl Client {
     ///
     /// Returns the same errors as the async method.
     #[track_caller]
-    pub fn wait_until_free(&self, name: &str, wait: Duration) -> Result<bool> {
+    pub fn wait_until_free(&self, name: &str, wait: Duration) -> Result<()> {
         self.driver
             .call(self.driver.client.wait_until_free(name, wait))
     }

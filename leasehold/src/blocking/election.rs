@@ -103,27 +103,27 @@ impl Election {
         Ok(LeaderGuard::new(guard, &self.driver))
     }
 
-    /// Attempts to become the leader without waiting, returning `None` if the lock is held.
+    /// Attempts to become the leader without waiting, or fails with [`Error::Busy`] if the lock is held.
     ///
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_campaign`](crate::Election::try_campaign).
     #[track_caller]
-    pub fn try_campaign(&self, value: &str) -> Result<Option<LeaderGuard>> {
+    pub fn try_campaign(&self, value: &str) -> Result<LeaderGuard> {
         let guard = self.driver.call(self.inner.try_campaign(value))?;
-        Ok(guard.map(|guard| LeaderGuard::new(guard, &self.driver)))
+        Ok(LeaderGuard::new(guard, &self.driver))
     }
 
-    /// Waits up to `wait` to become the leader, returning `None` if the lock is still held.
+    /// Waits up to `wait` to become the leader, or fails with [`Error::Busy`] if the lock is still held.
     ///
     /// # Errors
     ///
     /// Returns the same errors as the async
     /// [`try_campaign_for`](crate::Election::try_campaign_for).
     #[track_caller]
-    pub fn try_campaign_for(&self, value: &str, wait: Duration) -> Result<Option<LeaderGuard>> {
+    pub fn try_campaign_for(&self, value: &str, wait: Duration) -> Result<LeaderGuard> {
         let guard = self.driver.call(self.inner.try_campaign_for(value, wait))?;
-        Ok(guard.map(|guard| LeaderGuard::new(guard, &self.driver)))
+        Ok(LeaderGuard::new(guard, &self.driver))
     }
 
     /// Queries the store for the current leader, or returns `None` if there is none.

@@ -222,8 +222,8 @@ impl<S: Side> Guard<S> {
 }
 
 impl ReadGuard {
-    /// Attempts to acquire the write lock without giving up this read lock, returning `None` unless
-    /// this guard is the sole reader.
+    /// Attempts to acquire the write lock without giving up this read lock, or fails with
+    /// [`Error::Busy`] unless this guard is the sole reader.
     ///
     /// See the async [`try_upgrade`](crate::ReadGuard::try_upgrade).
     ///
@@ -232,9 +232,9 @@ impl ReadGuard {
     /// Returns the same errors as the async method.
     #[doc(alias = "upgrade")]
     #[track_caller]
-    pub fn try_upgrade(&self) -> Result<Option<WriteGuard>> {
+    pub fn try_upgrade(&self) -> Result<WriteGuard> {
         let guard = self.driver.call(self.inner.try_upgrade())?;
-        Ok(guard.map(|guard| WriteGuard::new(guard, &self.driver)))
+        Ok(WriteGuard::new(guard, &self.driver))
     }
 }
 

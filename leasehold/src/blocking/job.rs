@@ -1,6 +1,5 @@
 //! The blocking job.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -182,7 +181,7 @@ impl Job {
     ///
     /// Returns the same errors as the async [`try_start`](crate::Job::try_start).
     #[track_caller]
-    pub fn try_start(&self) -> Result<Result<(ActiveRun, MutexGuard), JobOutcome<Infallible>>> {
+    pub fn try_start(&self) -> Result<(ActiveRun, MutexGuard)> {
         self.try_start_for(Duration::ZERO)
     }
 
@@ -192,16 +191,10 @@ impl Job {
     ///
     /// Returns the same errors as the async [`try_start_for`](crate::Job::try_start_for).
     #[track_caller]
-    pub fn try_start_for(
-        &self,
-        wait: Duration,
-    ) -> Result<Result<(ActiveRun, MutexGuard), JobOutcome<Infallible>>> {
-        let (started, driver) = (
-            self.driver.call(self.inner.try_start_for(wait))?,
-            &self.driver,
-        );
-        Ok(started
-            .map(|(run, guard)| (ActiveRun::new(run, driver), MutexGuard::new(guard, driver))))
+    pub fn try_start_for(&self, wait: Duration) -> Result<(ActiveRun, MutexGuard)> {
+        let driver = &self.driver;
+        let (run, guard) = driver.call(self.inner.try_start_for(wait))?;
+        Ok((ActiveRun::new(run, driver), MutexGuard::new(guard, driver)))
     }
 
     /// Blocks until this caller claims a period, and then runs `work` once.

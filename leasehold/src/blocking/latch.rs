@@ -80,13 +80,13 @@ impl Latch {
 
     /// Waits up to `wait` for the count to reach zero.
     ///
-    /// Returns `true` if it did, or `false` on timeout.
+    /// Fails with [`Busy`](crate::Error::Busy) on timeout.
     ///
     /// # Errors
     ///
     /// See the async [`Latch::try_wait_for`](crate::Latch::try_wait_for).
     #[track_caller]
-    pub fn try_wait_for(&self, wait: Duration) -> Result<bool> {
+    pub fn try_wait_for(&self, wait: Duration) -> Result<()> {
         self.driver.call(self.inner.try_wait_for(wait))
     }
 

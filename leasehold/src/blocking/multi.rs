@@ -28,7 +28,7 @@ use crate::model::lease::LeaseState;
 /// let client = leasehold::blocking::Client::memory();
 /// let accounts = client.multi_lock(["lock:account:7", "lock:account:3"]);
 /// let guard = accounts.lock()?;
-/// assert!(client.mutex("lock:account:3").try_lock()?.is_none());
+/// assert!(matches!(client.mutex("lock:account:3").try_lock(), Err(leasehold::Error::Busy)));
 /// guard.release()?;
 /// assert_eq!(accounts.with(|_lease| 100)?, 100);
 ///
@@ -116,28 +116,26 @@ impl MultiLock {
         Ok(self.guard(guard))
     }
 
-    /// Tries to acquire all locks without waiting. Returns `None` if any of them is busy.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_lock()? else {..};`.
+    /// Tries to acquire all locks without waiting. Fails with [`Error::Busy`] if any of them is busy.
     ///
     /// # Errors
     ///
     /// See the async [`MultiLock::try_lock`](crate::MultiLock::try_lock).
     #[track_caller]
-    pub fn try_lock(&self) -> Result<Option<MultiGuard>> {
+    pub fn try_lock(&self) -> Result<MultiGuard> {
         let guard = self.call(self.inner.try_lock())?;
-        Ok(guard.map(|guard| self.guard(guard)))
+        Ok(self.guard(guard))
     }
 
-    /// Acquires all locks, waiting up to `wait`. Returns `None` on timeout.
+    /// Acquires all locks, waiting up to `wait`. Fails with [`Error::Busy`] on timeout.
     ///
     /// # Errors
     ///
     /// See the async [`MultiLock::try_lock_for`](crate::MultiLock::try_lock_for).
     #[track_caller]
-    pub fn try_lock_for(&self, wait: Duration) -> Result<Option<MultiGuard>> {
+    pub fn try_lock_for(&self, wait: Duration) -> Result<MultiGuard> {
         let guard = self.call(self.inner.try_lock_for(wait))?;
-        Ok(guard.map(|guard| self.guard(guard)))
+        Ok(self.guard(guard))
     }
 
     /// Acquires all locks, runs `work` on the current thread, and releases the locks.
@@ -224,7 +222,7 @@ impl MultiLock {
 
     /// Acquires all locks, waiting up to `wait` or until `interrupt` is triggered.
     ///
-    /// Returns `None` on timeout.
+    /// Fails with [`Error::Busy`] on timeout.
     ///
     /// # Errors
     ///
@@ -235,9 +233,9 @@ impl MultiLock {
         &self,
         wait: Duration,
         interrupt: &Interrupt,
-    ) -> Result<Option<MultiGuard>> {
+    ) -> Result<MultiGuard> {
         let guard = self.call(interrupt.run(self.inner.try_lock_for(wait)))?;
-        Ok(guard.map(|guard| self.guard(guard)))
+        Ok(self.guard(guard))
     }
 
     #[track_caller]

@@ -34,8 +34,8 @@ use crate::model::{HoldId, Wire};
 /// let client = leasehold::blocking::Client::memory();
 /// let mutex = client.mutex("lock:orders:42").ttl(Duration::from_secs(10));
 /// let guard = mutex.lock()?;
-/// assert!(mutex.try_lock()?.is_none());
-/// assert!(mutex.try_lock_for(Duration::from_millis(20))?.is_none());
+/// assert!(matches!(mutex.try_lock(), Err(leasehold::Error::Busy)));
+/// assert!(matches!(mutex.try_lock_for(Duration::from_millis(20)), Err(leasehold::Error::Busy)));
 /// guard.release()?;
 /// assert_eq!(mutex.with(|_lease| 6 * 7)?, 42);
 /// # Ok(())
@@ -86,9 +86,8 @@ impl<O: Order> Mutex<O> {
         Ok(MutexGuard::new(guard, &self.driver))
     }
 
-    /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_lock()? else {..};`.
+    /// Attempts to acquire the lock without waiting, or fails with [`Busy`](crate::Error::Busy) if
+    /// it is busy.
     ///
     /// # Errors
     ///
@@ -96,12 +95,13 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "tryLock")]
     #[doc(alias = "try_acquire")]
     #[track_caller]
-    pub fn try_lock(&self) -> Result<Option<MutexGuard>> {
+    pub fn try_lock(&self) -> Result<MutexGuard> {
         let guard = self.driver.call(self.inner.try_lock())?;
-        Ok(guard.map(|guard| MutexGuard::new(guard, &self.driver)))
+        Ok(MutexGuard::new(guard, &self.driver))
     }
 
-    /// Waits up to `wait` to acquire the lock, returning `None` if it is still busy.
+    /// Waits up to `wait` to acquire the lock, or fails with [`Busy`](crate::Error::Busy) if it is
+    /// still busy.
     ///
     /// # Errors
     ///
@@ -110,9 +110,9 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "lock_timeout")]
     #[doc(alias = "waitTime")]
     #[track_caller]
-    pub fn try_lock_for(&self, wait: Duration) -> Result<Option<MutexGuard>> {
+    pub fn try_lock_for(&self, wait: Duration) -> Result<MutexGuard> {
         let guard = self.driver.call(self.inner.try_lock_for(wait))?;
-        Ok(guard.map(|guard| MutexGuard::new(guard, &self.driver)))
+        Ok(MutexGuard::new(guard, &self.driver))
     }
 
     /// Acquires the lock, runs `work` on the calling thread, and releases the lock.
@@ -230,7 +230,7 @@ impl<O: Order> Mutex<O> {
 
     /// Waits up to `wait` to acquire the lock, stopping early if `interrupt` is set.
     ///
-    /// Returns `None` if the lock is still busy after `wait`.
+    /// Fails with [`Busy`](crate::Error::Busy) if the lock is still busy after `wait`.
     ///
     /// # Errors
     ///
@@ -241,10 +241,10 @@ impl<O: Order> Mutex<O> {
         &self,
         wait: Duration,
         interrupt: &Interrupt,
-    ) -> Result<Option<MutexGuard>> {
+    ) -> Result<MutexGuard> {
         let wait = interrupt.run(self.inner.try_lock_for(wait));
         let guard = self.driver.call(wait)?;
-        Ok(guard.map(|guard| MutexGuard::new(guard, &self.driver)))
+        Ok(MutexGuard::new(guard, &self.driver))
     }
 
     /// Releases the lock regardless of its holder, and returns `true` if it was held.

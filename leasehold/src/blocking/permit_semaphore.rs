@@ -71,28 +71,26 @@ impl PermitSemaphore {
         Ok(Permit::new(permit, &self.driver))
     }
 
-    /// Tries to acquire a permit without waiting. Returns `None` if no permit is available.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_acquire()? else {..};`.
+    /// Tries to acquire a permit without waiting. Fails with [`Error::Busy`] if no permit is available.
     ///
     /// # Errors
     ///
     /// See the async [`PermitSemaphore::try_acquire`](crate::PermitSemaphore::try_acquire).
     #[track_caller]
-    pub fn try_acquire(&self) -> Result<Option<Permit>> {
+    pub fn try_acquire(&self) -> Result<Permit> {
         let permit = self.driver.call(self.inner.try_acquire())?;
-        Ok(permit.map(|permit| Permit::new(permit, &self.driver)))
+        Ok(Permit::new(permit, &self.driver))
     }
 
-    /// Acquires a permit, waiting up to `wait`. Returns `None` on timeout.
+    /// Acquires a permit, waiting up to `wait`. Fails with [`Error::Busy`] on timeout.
     ///
     /// # Errors
     ///
     /// See the async [`PermitSemaphore::try_acquire_for`](crate::PermitSemaphore::try_acquire_for).
     #[track_caller]
-    pub fn try_acquire_for(&self, wait: Duration) -> Result<Option<Permit>> {
+    pub fn try_acquire_for(&self, wait: Duration) -> Result<Permit> {
         let permit = self.driver.call(self.inner.try_acquire_for(wait))?;
-        Ok(permit.map(|permit| Permit::new(permit, &self.driver)))
+        Ok(Permit::new(permit, &self.driver))
     }
 
     /// Acquires a permit, runs `work` on the current thread, and releases the permit.
@@ -185,11 +183,11 @@ impl PermitSemaphore {
         &self,
         wait: Duration,
         interrupt: &Interrupt,
-    ) -> Result<Option<Permit>> {
+    ) -> Result<Permit> {
         let guard = self
             .driver
             .call(interrupt.run(self.inner.try_acquire_for(wait)))?;
-        Ok(guard.map(|guard| Permit::new(guard, &self.driver)))
+        Ok(Permit::new(guard, &self.driver))
     }
 
     /// Acquires the given number of permits atomically, waiting until enough are available.
@@ -205,32 +203,32 @@ impl PermitSemaphore {
 
     /// Tries to acquire the given number of permits without waiting.
     ///
-    /// Returns `None` and acquires none if too few are available.
+    /// If too few are available, it acquires none and fails with [`Error::Busy`].
     ///
     /// # Errors
     ///
     /// See the async
     /// [`PermitSemaphore::try_acquire_many`](crate::PermitSemaphore::try_acquire_many).
     #[track_caller]
-    pub fn try_acquire_many(&self, permits: u16) -> Result<Option<Permit>> {
+    pub fn try_acquire_many(&self, permits: u16) -> Result<Permit> {
         let permit = self.driver.call(self.inner.try_acquire_many(permits))?;
-        Ok(permit.map(|permit| Permit::new(permit, &self.driver)))
+        Ok(Permit::new(permit, &self.driver))
     }
 
     /// Acquires the given number of permits atomically, waiting up to `wait`.
     ///
-    /// Returns `None` on timeout.
+    /// Fails with [`Error::Busy`] on timeout.
     ///
     /// # Errors
     ///
     /// See the async
     /// [`PermitSemaphore::try_acquire_many_for`](crate::PermitSemaphore::try_acquire_many_for).
     #[track_caller]
-    pub fn try_acquire_many_for(&self, permits: u16, wait: Duration) -> Result<Option<Permit>> {
+    pub fn try_acquire_many_for(&self, permits: u16, wait: Duration) -> Result<Permit> {
         let permit = self
             .driver
             .call(self.inner.try_acquire_many_for(permits, wait))?;
-        Ok(permit.map(|permit| Permit::new(permit, &self.driver)))
+        Ok(Permit::new(permit, &self.driver))
     }
 
     /// Takes ownership of a permit that another client acquired.

@@ -64,28 +64,26 @@ impl RedLock {
         Ok(self.guard(guard))
     }
 
-    /// Tries to acquire the lock without waiting. Returns `None` if it is busy.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_lock()? else {..};`.
+    /// Tries to acquire the lock without waiting. Fails with [`Error::Busy`] if it is busy.
     ///
     /// # Errors
     ///
     /// See the async [`RedLock::try_lock`](crate::RedLock::try_lock).
     #[track_caller]
-    pub fn try_lock(&self) -> Result<Option<RedLockGuard>> {
+    pub fn try_lock(&self) -> Result<RedLockGuard> {
         let guard = self.call(self.inner.try_lock())?;
-        Ok(guard.map(|guard| self.guard(guard)))
+        Ok(self.guard(guard))
     }
 
-    /// Acquires the lock, waiting up to `wait`. Returns `None` if it stays busy.
+    /// Acquires the lock, waiting up to `wait`. Fails with [`Error::Busy`] if it stays busy.
     ///
     /// # Errors
     ///
     /// See the async [`RedLock::try_lock_for`](crate::RedLock::try_lock_for).
     #[track_caller]
-    pub fn try_lock_for(&self, wait: Duration) -> Result<Option<RedLockGuard>> {
+    pub fn try_lock_for(&self, wait: Duration) -> Result<RedLockGuard> {
         let guard = self.call(self.inner.try_lock_for(wait))?;
-        Ok(guard.map(|guard| self.guard(guard)))
+        Ok(self.guard(guard))
     }
 
     /// Acquires the lock, runs `work` on the current thread, and releases the lock.
@@ -226,9 +224,9 @@ impl RedLock {
         &self,
         wait: Duration,
         interrupt: &Interrupt,
-    ) -> Result<Option<RedLockGuard>> {
+    ) -> Result<RedLockGuard> {
         let guard = self.call(interrupt.run(self.inner.try_lock_for(wait)))?;
-        Ok(guard.map(|guard| self.guard(guard)))
+        Ok(self.guard(guard))
     }
 
     /// Returns `true` unless a majority of the servers report the lock as free.

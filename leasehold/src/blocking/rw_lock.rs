@@ -31,7 +31,7 @@ use crate::model::owner::Identity;
 /// let client = leasehold::blocking::Client::memory();
 /// let prices = client.rw_lock("lock:prices");
 /// let (first, second) = (prices.read()?, prices.read()?);
-/// assert!(prices.try_write()?.is_none());
+/// assert!(matches!(prices.try_write(), Err(leasehold::Error::Busy)));
 /// first.release()?;
 /// second.release()?;
 /// prices.write()?.downgrade()?.release()?;
@@ -81,55 +81,54 @@ impl RwLock {
         Ok(WriteGuard::new(guard, &self.driver))
     }
 
-    /// Attempts to acquire a read lock without waiting, returning `None` if there is a writer.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_read()? else {..};`.
+    /// Attempts to acquire a read lock without waiting, or fails with [`Busy`](crate::Error::Busy)
+    /// if there is a writer.
     ///
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_read`](crate::RwLock::try_read).
     #[doc(alias = "tryLock")]
     #[track_caller]
-    pub fn try_read(&self) -> Result<Option<ReadGuard>> {
+    pub fn try_read(&self) -> Result<ReadGuard> {
         let guard = self.driver.call(self.inner.try_read())?;
-        Ok(guard.map(|guard| ReadGuard::new(guard, &self.driver)))
+        Ok(ReadGuard::new(guard, &self.driver))
     }
 
-    /// Attempts to acquire the write lock without waiting, returning `None` if there is another
-    /// reader or writer.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_write()? else {..};`.
+    /// Attempts to acquire the write lock without waiting, or fails with
+    /// [`Busy`](crate::Error::Busy) if there is another reader or writer.
     ///
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_write`](crate::RwLock::try_write).
     #[doc(alias = "tryLock")]
     #[track_caller]
-    pub fn try_write(&self) -> Result<Option<WriteGuard>> {
+    pub fn try_write(&self) -> Result<WriteGuard> {
         let guard = self.driver.call(self.inner.try_write())?;
-        Ok(guard.map(|guard| WriteGuard::new(guard, &self.driver)))
+        Ok(WriteGuard::new(guard, &self.driver))
     }
 
-    /// Waits up to `wait` to acquire a read lock, returning `None` if the lock is still busy.
+    /// Waits up to `wait` to acquire a read lock, or fails with [`Busy`](crate::Error::Busy) if the
+    /// lock is still busy.
     ///
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_read_for`](crate::RwLock::try_read_for).
     #[track_caller]
-    pub fn try_read_for(&self, wait: Duration) -> Result<Option<ReadGuard>> {
+    pub fn try_read_for(&self, wait: Duration) -> Result<ReadGuard> {
         let guard = self.driver.call(self.inner.try_read_for(wait))?;
-        Ok(guard.map(|guard| ReadGuard::new(guard, &self.driver)))
+        Ok(ReadGuard::new(guard, &self.driver))
     }
 
-    /// Waits up to `wait` to acquire the write lock, returning `None` if the lock is still busy.
+    /// Waits up to `wait` to acquire the write lock, or fails with [`Busy`](crate::Error::Busy) if
+    /// the lock is still busy.
     ///
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_write_for`](crate::RwLock::try_write_for).
     #[track_caller]
-    pub fn try_write_for(&self, wait: Duration) -> Result<Option<WriteGuard>> {
+    pub fn try_write_for(&self, wait: Duration) -> Result<WriteGuard> {
         let guard = self.driver.call(self.inner.try_write_for(wait))?;
-        Ok(guard.map(|guard| WriteGuard::new(guard, &self.driver)))
+        Ok(WriteGuard::new(guard, &self.driver))
     }
 
     /// Acquires a read lock, runs `work` on the calling thread, and releases the lock.
@@ -271,11 +270,11 @@ impl RwLock {
         &self,
         wait: Duration,
         interrupt: &Interrupt,
-    ) -> Result<Option<ReadGuard>> {
+    ) -> Result<ReadGuard> {
         let guard = self
             .driver
             .call(interrupt.run(self.inner.try_read_for(wait)))?;
-        Ok(guard.map(|guard| ReadGuard::new(guard, &self.driver)))
+        Ok(ReadGuard::new(guard, &self.driver))
     }
 
     /// Acquires the write lock, blocking until it is available or `interrupt` is set.
@@ -301,11 +300,11 @@ impl RwLock {
         &self,
         wait: Duration,
         interrupt: &Interrupt,
-    ) -> Result<Option<WriteGuard>> {
+    ) -> Result<WriteGuard> {
         let guard = self
             .driver
             .call(interrupt.run(self.inner.try_write_for(wait)))?;
-        Ok(guard.map(|guard| WriteGuard::new(guard, &self.driver)))
+        Ok(WriteGuard::new(guard, &self.driver))
     }
 
     /// Releases all read and write locks regardless of holder, and returns `true` if any was held.

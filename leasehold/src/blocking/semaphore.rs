@@ -66,23 +66,24 @@ impl Semaphore {
         self.driver.call(self.inner.acquire())
     }
 
-    /// Tries to acquire a permit without waiting. Returns `false` if none is available.
+    /// Tries to acquire a permit without waiting. Fails with [`Busy`](crate::Error::Busy) if none
+    /// is available.
     ///
     /// # Errors
     ///
     /// See the async [`Semaphore::try_acquire`](crate::Semaphore::try_acquire).
     #[track_caller]
-    pub fn try_acquire(&self) -> Result<bool> {
+    pub fn try_acquire(&self) -> Result<()> {
         self.driver.call(self.inner.try_acquire())
     }
 
-    /// Acquires a permit, waiting up to `wait`. Returns `false` on timeout.
+    /// Acquires a permit, waiting up to `wait`. Fails with [`Busy`](crate::Error::Busy) on timeout.
     ///
     /// # Errors
     ///
     /// See the async [`Semaphore::try_acquire_for`](crate::Semaphore::try_acquire_for).
     #[track_caller]
-    pub fn try_acquire_for(&self, wait: Duration) -> Result<bool> {
+    pub fn try_acquire_for(&self, wait: Duration) -> Result<()> {
         self.driver.call(self.inner.try_acquire_for(wait))
     }
 
@@ -134,25 +135,25 @@ impl Semaphore {
 
     /// Tries to acquire the given number of permits without waiting.
     ///
-    /// Returns `false` and acquires none if too few are available.
+    /// If too few are available, it acquires none and fails with [`Busy`](crate::Error::Busy).
     ///
     /// # Errors
     ///
     /// See the async [`Semaphore::try_acquire_many`](crate::Semaphore::try_acquire_many).
     #[track_caller]
-    pub fn try_acquire_many(&self, permits: u32) -> Result<bool> {
+    pub fn try_acquire_many(&self, permits: u32) -> Result<()> {
         self.driver.call(self.inner.try_acquire_many(permits))
     }
 
     /// Acquires the given number of permits atomically, waiting up to `wait`.
     ///
-    /// Returns `false` and acquires none on timeout.
+    /// On timeout, it acquires none and fails with [`Busy`](crate::Error::Busy).
     ///
     /// # Errors
     ///
     /// See the async [`Semaphore::try_acquire_many_for`](crate::Semaphore::try_acquire_many_for).
     #[track_caller]
-    pub fn try_acquire_many_for(&self, permits: u32, wait: Duration) -> Result<bool> {
+    pub fn try_acquire_many_for(&self, permits: u32, wait: Duration) -> Result<()> {
         self.driver
             .call(self.inner.try_acquire_many_for(permits, wait))
     }

@@ -31,7 +31,7 @@ macro_rules! try_with {
         ///
         /// # Errors
         ///
-        /// Returns the same errors as
+        /// Apart from `Busy`, returns the same errors as
         #[doc = concat!("[`", stringify!($acquire), "`](Self::", stringify!($acquire), "),")]
         /// and [`Error::Lost`](crate::Error::Lost) if the lock is lost before it is released.
         ///
@@ -44,7 +44,8 @@ macro_rules! try_with {
             $($wait: std::time::Duration,)?
             work: impl FnOnce(Lease) -> T,
         ) -> Result<Option<T>> {
-            let Some(guard) = self.$acquire($($wait)?)? else {
+            let acquired = self.$acquire($($wait)?);
+            let Some(guard) = $crate::error::OptionalExtension::optional(acquired)? else {
                 return Ok(None);
             };
             guard.run_and_release(work).map(Some)

@@ -94,28 +94,28 @@ impl<T> ValueMutex<T> {
         Ok(ValueGuard::new(guard, &self.driver))
     }
 
-    /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_lock()? else {..};`.
+    /// Attempts to acquire the lock without waiting, or fails with [`Busy`](crate::Error::Busy) if
+    /// it is busy.
     ///
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_lock`](crate::ValueMutex::try_lock).
     #[track_caller]
-    pub fn try_lock(&self) -> Result<Option<ValueGuard<T>>> {
+    pub fn try_lock(&self) -> Result<ValueGuard<T>> {
         let guard = self.driver.call(self.inner.try_lock())?;
-        Ok(guard.map(|guard| ValueGuard::new(guard, &self.driver)))
+        Ok(ValueGuard::new(guard, &self.driver))
     }
 
-    /// Waits up to `wait` to acquire the lock, returning `None` if it is still busy.
+    /// Waits up to `wait` to acquire the lock, or fails with [`Busy`](crate::Error::Busy) if it is
+    /// still busy.
     ///
     /// # Errors
     ///
     /// Returns the same errors as the async [`try_lock_for`](crate::ValueMutex::try_lock_for).
     #[track_caller]
-    pub fn try_lock_for(&self, wait: Duration) -> Result<Option<ValueGuard<T>>> {
+    pub fn try_lock_for(&self, wait: Duration) -> Result<ValueGuard<T>> {
         let guard = self.driver.call(self.inner.try_lock_for(wait))?;
-        Ok(guard.map(|guard| ValueGuard::new(guard, &self.driver)))
+        Ok(ValueGuard::new(guard, &self.driver))
     }
 
     /// Returns the name of the lock, without the client's prefix.
@@ -188,11 +188,11 @@ impl<T> ValueMutex<T> {
         &self,
         wait: Duration,
         interrupt: &Interrupt,
-    ) -> Result<Option<ValueGuard<T>>> {
+    ) -> Result<ValueGuard<T>> {
         let guard = self
             .driver
             .call(interrupt.run(self.inner.try_lock_for(wait)))?;
-        Ok(guard.map(|guard| ValueGuard::new(guard, &self.driver)))
+        Ok(ValueGuard::new(guard, &self.driver))
     }
 
     /// Like [`get_or_compute`](Self::get_or_compute), but `interrupt` can end the wait.

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use super::Client;
 use crate::engine::admin;
-#[cfg(doc)]
-use crate::error::Error;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::lock::{Scan, Status};
 use crate::model::{Examined, HoldId};
 
@@ -265,7 +263,7 @@ impl Client {
     }
 
     /// Waits up to `wait` until the lock named `name`, of any kind, has
-    /// [no holder](Status::is_free). Returns `false` if it still has one.
+    /// [no holder](Status::is_free). Fails with [`Error::Busy`] if it still has one.
     ///
     /// This acquires nothing, so the lock may be held again when the call returns, and the call
     /// can miss a short gap between two holders. It reads the lock after each release notification,
@@ -295,14 +293,17 @@ impl Client {
     ///
     /// let client = leasehold::Client::memory();
     /// let reader = client.rw_lock("lock:catalog").read().await?;
-    /// assert!(!client.wait_until_free("lock:catalog", Duration::ZERO).await?);
+    /// assert!(client.wait_until_free("lock:catalog", Duration::ZERO).await.is_err());
     /// drop(reader);
-    /// assert!(client.wait_until_free("lock:catalog", Duration::MAX).await?);
+    /// client.wait_until_free("lock:catalog", Duration::MAX).await?;
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn wait_until_free(&self, name: &str, wait: Duration) -> Result<bool> {
+    pub async fn wait_until_free(&self, name: &str, wait: Duration) -> Result<()> {
         let engine = self.engine();
-        admin::wait_until_free(engine, &engine.name(name)?, wait).await
+        admin::wait_until_free(engine, &engine.name(name)?, wait)
+            .await?
+            .then_some(())
+            .ok_or(Error::Busy)
     }
 }

@@ -2,6 +2,7 @@
 
 mod config;
 mod loss;
+mod optional;
 mod quorum;
 mod refusal;
 mod timeout;
@@ -13,6 +14,7 @@ use std::time::Duration;
 
 pub use config::ConfigError;
 pub use loss::{Loss, LostError};
+pub use optional::OptionalExtension;
 pub use quorum::{Answer, QuorumError};
 pub use refusal::Refusal;
 pub use timeout::TimeoutError;
@@ -27,13 +29,20 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// The error type for all Leasehold operations.
 ///
-/// Contention is not an error: methods such as `try_lock` return `Ok(None)` if the lock is held.
 /// Errors never contain passwords or other secrets. Messages may change between releases, so match
 /// on the variant and its details instead of the text.
 #[doc(alias = "RedisException")]
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Error {
+    /// A call that does not wait, or waits for a limited time, has found the lock held.
+    ///
+    /// The same error means that a semaphore has too few permits, that a latch is still closed, or that a job
+    /// is not due. The call acquired nothing. An outage or a pause of the store is always another error.
+    ///
+    /// [`optional`](OptionalExtension::optional) turns this error into `None`.
+    #[doc(alias = "WouldBlock", alias = "TryLockError", alias = "contention")]
+    Busy,
     /// The client was closed, or the tokio runtime that created it has shut down.
     #[doc(alias = "RedissonShutdownException")]
     Closed(&'static str),
@@ -95,6 +104,7 @@ pub enum Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Busy => f.write_str("the lock is busy"),
             Self::Closed(reason) => write!(f, "the client is closed: {reason}"),
             Self::ComputationFailed => f.write_str("another caller failed to compute the value"),
             Self::Config(invalid) => write!(f, "invalid configuration: {invalid}"),
@@ -130,7 +140,7 @@ impl std::error::Error for Error {
 impl Error {
     /// Returns `true` if a retry may succeed without changes to configuration or permissions.
     ///
-    /// That is the case for `Timeout`, `Unavailable`, the refusals `ReadOnly` and `OutOfMemory`,
+    /// That is the case for `Busy`, `Timeout`, `Unavailable`, the refusals `ReadOnly` and `OutOfMemory`,
     /// and `NoQuorum` unless at least half of the servers have failed permanently.
     ///
     /// Before retrying an operation that is not idempotent, such as incrementing a counter, check
@@ -139,7 +149,7 @@ impl Error {
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
-            Self::Timeout(_) | Self::Unavailable { .. } => true,
+            Self::Busy | Self::Timeout(_) | Self::Unavailable { .. } => true,
             Self::Refused(refusal) => match refusal {
                 Refusal::ReadOnly(_) | Refusal::OutOfMemory(_) => true,
                 Refusal::Auth(_)
@@ -181,7 +191,8 @@ impl Error {
             Self::Unavailable {
                 outcome_unknown, ..
             } => *outcome_unknown,
-            Self::Closed(_)
+            Self::Busy
+            | Self::Closed(_)
             | Self::ComputationFailed
             | Self::Config(_)
             | Self::Interrupted

@@ -219,7 +219,7 @@ impl Election {
         self.campaign_within(value, limit).await?.ok_or(WAIT_ENDED)
     }
 
-    /// Attempts to become the leader without waiting, returning `None` if the lock is held.
+    /// Attempts to become the leader without waiting, or fails with [`Error::Busy`] if the lock is held.
     ///
     /// # Errors
     ///
@@ -230,28 +230,28 @@ impl Election {
     /// # Cancel safety
     ///
     /// Same as [`campaign`](Self::campaign).
-    pub async fn try_campaign(&self, value: &str) -> Result<Option<LeaderGuard>> {
-        self.campaign_within(value, WaitLimit::NO_WAIT).await
+    pub async fn try_campaign(&self, value: &str) -> Result<LeaderGuard> {
+        self.campaign_within(value, WaitLimit::NO_WAIT)
+            .await?
+            .ok_or(Error::Busy)
     }
 
-    /// Waits up to `wait` to become the leader, returning `None` if the lock is still held.
+    /// Waits up to `wait` to become the leader, or fails with [`Error::Busy`] if the lock is still held.
     ///
     /// Once elected, the call takes up to one more call timeout to publish `value`.
     ///
     /// # Errors
     ///
     /// Returns the same errors as [`try_campaign`](Self::try_campaign). If the store does not
-    /// reply, the result is an error, not `None`.
+    /// reply, the result is an error other than `Busy`.
     ///
     /// # Cancel safety
     ///
     /// Same as [`campaign`](Self::campaign).
-    pub async fn try_campaign_for(
-        &self,
-        value: &str,
-        wait: Duration,
-    ) -> Result<Option<LeaderGuard>> {
-        self.campaign_within(value, WaitLimit::Timeout(wait)).await
+    pub async fn try_campaign_for(&self, value: &str, wait: Duration) -> Result<LeaderGuard> {
+        self.campaign_within(value, WaitLimit::Timeout(wait))
+            .await?
+            .ok_or(Error::Busy)
     }
 
     /// Queries the store for the current leader, or returns `None` if there is none.

@@ -48,7 +48,7 @@ use super::mutex::Mutex;
 /// let guard = mutex.lock().await?;
 /// let (next, ()) = tokio::join!(mutex.lock(), async {
 ///     // `try_lock` does not bypass the holder or the queue.
-///     assert!(mutex.try_lock().await.is_ok_and(|guard| guard.is_none()));
+///     assert!(matches!(mutex.try_lock().await, Err(leasehold::Error::Busy)));
 ///     guard.release().await.unwrap();
 /// });
 /// next?.release().await?;

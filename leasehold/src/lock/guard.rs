@@ -14,9 +14,7 @@ use futures_util::FutureExt;
 use super::lease::Lease;
 use super::outcome::{Scoped, WorkOutcome};
 use crate::engine::{self, Hold, OwnedHold};
-#[cfg(doc)]
-use crate::error::Error;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::model::lease::LeaseState;
 use crate::model::{HoldId, Token};
 
@@ -409,7 +407,7 @@ impl ReadGuard {
     /// Attempts to acquire the write lock without giving up this read lock, so that no other writer
     /// can come in between.
     ///
-    /// Succeeds only for the sole reader. Returns `None` without waiting if the lock has another
+    /// Succeeds only for the sole reader. Fails at once with [`Error::Busy`] if the lock has another
     /// holder, or if another guard from [`reenter`](Self::reenter) or the same
     /// [owner](crate::RwLock::owner) shares this read lock. Two readers that both try therefore
     /// cannot deadlock, but neither succeeds until the other releases its read lock. Do not retry
@@ -437,11 +435,13 @@ impl ReadGuard {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> leasehold::Result<()> {
+    /// use leasehold::OptionalExtension;
+    ///
     /// let client = leasehold::Client::memory();
     /// let prices = client.rw_lock("lock:prices");
     /// let reader = prices.read().await?;
     /// // ... the prices turn out to be stale ...
-    /// let upgraded = reader.try_upgrade().await?;
+    /// let upgraded = reader.try_upgrade().await.optional()?;
     /// reader.release().await?;
     /// let writer = match upgraded {
     ///     Some(writer) => writer, // what was read is still current
@@ -452,9 +452,9 @@ impl ReadGuard {
     /// # }
     /// ```
     #[doc(alias = "upgrade")]
-    pub async fn try_upgrade(&self) -> Result<Option<WriteGuard>> {
+    pub async fn try_upgrade(&self) -> Result<WriteGuard> {
         let writer = engine::try_upgrade(&self.owned, self.fenced_upgrade).await?;
-        Ok(writer.map(WriteGuard::new))
+        writer.map(WriteGuard::new).ok_or(Error::Busy)
     }
 }
 

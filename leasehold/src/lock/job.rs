@@ -1,6 +1,5 @@
 //! Work that runs at most once per period, across all replicas.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::pin::pin;
 use std::sync::Arc;
@@ -119,8 +118,7 @@ pub enum JobOutcome<T> {
         starts_in: Duration,
     },
     /// The current period was not claimed yet, but the job's mutex was held: by a run of an earlier
-    /// period, or by a caller that was about to claim this one. [`Job::try_start_for`] can also
-    /// return this if its period has ended during an outage.
+    /// period, or by a caller that was about to claim this one.
     #[non_exhaustive]
     Busy {
         /// The period after the current one.
@@ -249,7 +247,7 @@ impl Job {
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`Mutex::try_lock`](crate::Mutex::try_lock), and [`Error::Lost`]
+    /// Returns the errors of [`Mutex::try_lock`](crate::Mutex::try_lock) apart from `Busy`, and [`Error::Lost`]
     /// if the mutex is lost before `work` completes. After an error, the period may be claimed
     /// although `work` did not start.
     ///
@@ -332,8 +330,8 @@ impl Job {
     /// Sets the least time between a failed attempt and the next one, by the store's clock.
     ///
     /// It counts from the end of the attempt or, after a crash, from its start. If the period ends
-    /// first, there is no retry. Until then the `try_` methods return
-    /// [`AlreadyClaimed`](JobOutcome::AlreadyClaimed), unless their wait covers the delay.
+    /// first, there is no retry. Until then the `try_` methods treat the period as
+    /// [claimed](JobOutcome::AlreadyClaimed), unless their wait covers the delay.
     ///
     /// By default, the `try_` methods have no delay. The others delay the first retry by 1 s, and
     /// each further one twice as long, up to a minute or a tenth of the period.
@@ -372,13 +370,14 @@ impl Job {
 
     /// Claims the current period like [`try_run`](Self::try_run), but leaves the run to the caller.
     ///
-    /// Returns the run and the guard of the job's mutex, or else the reason to skip it. Use this to
-    /// report an outcome, or for work that dropping a future cannot stop, such as a child process.
-    /// Keep the guard until the work has ended, and watch its [`Lease`].
+    /// Returns the run and the guard of the job's mutex. Use this to report an outcome, or for work that
+    /// dropping a future cannot stop, such as a child process. Keep the guard until the work has ended, and
+    /// watch its [`Lease`].
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`try_run`](Self::try_run).
+    /// Returns [`Error::Busy`] whenever [`try_run`](Self::try_run) would skip its work: if the period is
+    /// claimed, the mutex is held, or it is too late. The other errors are those of `try_run`.
     ///
     /// # Cancel safety
     ///
@@ -389,11 +388,11 @@ impl Job {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> leasehold::Result<()> {
-    /// use leasehold::RunOutcome;
+    /// use leasehold::{OptionalExtension, RunOutcome};
     ///
     /// # let client = leasehold::Client::memory();
     /// let job = client.job("lock:report", std::time::Duration::from_secs(3600));
-    /// if let Ok((run, guard)) = job.try_start().await? {
+    /// if let Some((run, guard)) = job.try_start().await.optional()? {
     ///     // Write the report for `run.period()`.
     ///     run.finish(RunOutcome::Succeeded).await?;
     ///     guard.release().await?;
@@ -402,10 +401,9 @@ impl Job {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn try_start(
-        &self,
-    ) -> Result<Result<(ActiveRun, MutexGuard), JobOutcome<Infallible>>> {
-        self.start_now(Duration::ZERO).await
+    pub async fn try_start(&self) -> Result<(ActiveRun, MutexGuard)> {
+        let started = self.start_now(Duration::ZERO).await?;
+        started.map_err(|_: JobOutcome<()>| Error::Busy)
     }
 
     /// Like [`try_start`](Self::try_start), but waits up to `wait` for an unavailable store, for a
@@ -419,16 +417,16 @@ impl Job {
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`try_run`](Self::try_run).
+    /// Returns the same errors as [`try_start`](Self::try_start). The error is also [`Error::Busy`] if
+    /// the period has ended during the wait, even during an outage, because no caller can run it then.
     ///
     /// # Cancel safety
     ///
     /// Same as [`try_start`](Self::try_start).
-    pub async fn try_start_for(
-        &self,
-        wait: Duration,
-    ) -> Result<Result<(ActiveRun, MutexGuard), JobOutcome<Infallible>>> {
-        self.start_now(wait).await
+    pub async fn try_start_for(&self, wait: Duration) -> Result<(ActiveRun, MutexGuard)> {
+        self.start_now(wait)
+            .await?
+            .map_err(|_: JobOutcome<()>| Error::Busy)
     }
 
     /// Waits until this caller claims a period, and then runs `work` once.

@@ -138,18 +138,21 @@ impl Latch {
 
     /// Waits up to `wait` for the count to reach zero.
     ///
-    /// Returns `true` if it did, or `false` on timeout.
+    /// Fails with [`Error::Busy`] on timeout.
     ///
     /// # Errors
     ///
     /// See [`wait`](Self::wait). If the store is still unreachable when `wait` elapses, this method
-    /// returns an error instead of `false`.
+    /// returns an error other than `Busy`.
     ///
     /// # Cancel safety
     ///
     /// This method is cancel safe. Waiting does not modify the latch.
-    pub async fn try_wait_for(&self, wait: Duration) -> Result<bool> {
-        self.wait_until_open(WaitLimit::Timeout(wait)).await
+    pub async fn try_wait_for(&self, wait: Duration) -> Result<()> {
+        self.wait_until_open(WaitLimit::Timeout(wait))
+            .await?
+            .then_some(())
+            .ok_or(Error::Busy)
     }
 
     /// Returns the name passed to [`Client::latch`](crate::Client::latch).

@@ -77,7 +77,7 @@ use crate::model::{HoldId, Token};
 /// let accounts = client.multi_lock(["lock:account:7", "lock:account:3"]);
 /// let guard = accounts.lock().await?;
 /// assert!(client.mutex("lock:account:3").is_locked().await?);
-/// assert!(client.mutex("lock:account:7").try_lock().await?.is_none());
+/// assert!(matches!(client.mutex("lock:account:7").try_lock().await, Err(leasehold::Error::Busy)));
 /// guard.release().await?;
 /// let moved = accounts.with(async |_lease| 100).await?;
 /// assert_eq!(moved, 100);
@@ -138,12 +138,10 @@ impl MultiLock {
         guard.ok_or(WAIT_ENDED)
     }
 
-    /// Tries to acquire all locks without waiting. Returns `None` if any of them is busy.
+    /// Tries to acquire all locks without waiting. Fails with [`Error::Busy`] if any of them is busy.
     ///
     /// The members are tried concurrently, so a call that fails can briefly hold any of the free ones,
     /// including those after the busy one in name order. Other callers may then find those busy.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_lock().await? else {..};`.
     ///
     /// # Errors
     ///
@@ -153,11 +151,13 @@ impl MultiLock {
     ///
     /// See [`lock`](Self::lock).
     #[doc(alias = "tryLock")]
-    pub async fn try_lock(&self) -> Result<Option<MultiGuard>> {
-        self.acquire(Some(WaitLimit::NO_WAIT)).await
+    pub async fn try_lock(&self) -> Result<MultiGuard> {
+        self.acquire(Some(WaitLimit::NO_WAIT))
+            .await?
+            .ok_or(Error::Busy)
     }
 
-    /// Acquires all locks, waiting up to `wait`. Returns `None` if a lock is still busy by then.
+    /// Acquires all locks, waiting up to `wait`. Fails with [`Error::Busy`] if a lock is still busy by then.
     ///
     /// Free locks are acquired however short `wait` is, so the call can take longer than `wait` by
     /// the time of one attempt, including the release of the locks that the attempt acquired.
@@ -165,14 +165,16 @@ impl MultiLock {
     /// # Errors
     ///
     /// See [`lock`](Self::lock). If a store is still unreachable when `wait` elapses, this method
-    /// returns an error instead of `None`.
+    /// returns an error other than `Busy`.
     ///
     /// # Cancel safety
     ///
     /// See [`lock`](Self::lock).
     #[doc(alias = "lock_timeout")]
-    pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<MultiGuard>> {
-        self.acquire(Some(WaitLimit::Timeout(wait))).await
+    pub async fn try_lock_for(&self, wait: Duration) -> Result<MultiGuard> {
+        self.acquire(Some(WaitLimit::Timeout(wait)))
+            .await?
+            .ok_or(Error::Busy)
     }
 
     /// Acquires all locks, runs `work`, and releases the locks.
@@ -281,8 +283,8 @@ impl fmt::Debug for MultiLock {
 ///     Member::Fair(client.fair_mutex("lock:checkout")),
 /// ]);
 /// let guard = sale.lock().await?;
-/// assert!(prices.try_read().await?.is_some());
-/// assert!(stock.try_read().await?.is_none());
+/// assert!(prices.try_read().await.is_ok());
+/// assert!(matches!(stock.try_read().await, Err(leasehold::Error::Busy)));
 /// guard.release().await?;
 /// # Ok(())
 /// # }

@@ -61,11 +61,13 @@ use crate::model::{HoldId, Identity, LockKind, Wire};
 /// # async fn main() -> leasehold::Result<()> {
 /// use std::time::Duration;
 ///
-/// let client = leasehold::Client::memory();
+/// use leasehold::{Client, Error};
+///
+/// let client = Client::memory();
 /// let mutex = client.mutex("lock:orders:42");
 /// let guard = mutex.lock().await?;
-/// assert!(mutex.try_lock().await?.is_none());
-/// assert!(mutex.try_lock_for(Duration::from_millis(20)).await?.is_none());
+/// assert!(matches!(mutex.try_lock().await, Err(Error::Busy)));
+/// assert!(mutex.try_lock_for(Duration::from_millis(20)).await.is_err());
 /// guard.release().await?;
 /// let total = mutex.with(async |_lease| 6 * 7).await?;
 /// assert_eq!(total, 42);
@@ -129,19 +131,10 @@ impl<O: Order> Mutex<O> {
             .ok_or(WAIT_ENDED)
     }
 
-    /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
+    /// Attempts to acquire the lock without waiting, or fails with [`Error::Busy`] if it is busy.
     ///
-    /// Always match on the `Option`. `mutex.try_lock().await?;` compiles without a warning, and
-    /// continues without the lock.
-    ///
-    /// ```
-    /// # async fn example(mutex: leasehold::Mutex) -> leasehold::Result<()> {
-    /// let Some(guard) = mutex.try_lock().await? else {
-    ///     return Ok(()); // busy
-    /// };
-    /// guard.release().await
-    /// # }
-    /// ```
+    /// To skip your work in that case, use [`optional`](crate::OptionalExtension::optional) or
+    /// [`try_with`](Self::try_with).
     ///
     /// # Errors
     ///
@@ -154,14 +147,14 @@ impl<O: Order> Mutex<O> {
     /// Same as [`lock`](Self::lock).
     #[doc(alias = "tryLock")]
     #[doc(alias = "try_acquire")]
-    pub async fn try_lock(&self) -> Result<Option<MutexGuard>> {
-        self.acquire(WaitLimit::NO_WAIT).await
+    pub async fn try_lock(&self) -> Result<MutexGuard> {
+        self.acquire(WaitLimit::NO_WAIT).await?.ok_or(Error::Busy)
     }
 
-    /// Waits up to `wait` to acquire the lock, returning `None` if it is still busy.
+    /// Waits up to `wait` to acquire the lock, or fails with [`Error::Busy`] if it is still busy.
     ///
-    /// The result is `None` only if the lock was seen held during the call. A call that times out
-    /// behind another waiter of the same client returns that waiter's error, or `None` if that
+    /// The result is `Busy` only if the lock was seen held during the call. A call that times out
+    /// behind another waiter of the same client returns that waiter's error, or `Busy` if that
     /// waiter saw the lock held. Otherwise it sends one request itself.
     ///
     /// To limit how long you wait, use `try_lock_for` rather than `tokio::time::timeout` around
@@ -171,7 +164,7 @@ impl<O: Order> Mutex<O> {
     /// # Errors
     ///
     /// Returns the same errors as [`lock`](Self::lock). If a request gets no reply, the result
-    /// is an error, not `None`. A request gets up to a second for its reply even if `wait` ends
+    /// is an error other than `Busy`. A request gets up to a second for its reply even if `wait` ends
     /// earlier, so a very short wait still acquires a free lock. It fails earlier if the client
     /// cannot connect.
     ///
@@ -181,8 +174,10 @@ impl<O: Order> Mutex<O> {
     #[doc(alias = "tryLock")]
     #[doc(alias = "lock_timeout")]
     #[doc(alias = "waitTime")]
-    pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<MutexGuard>> {
-        self.acquire(WaitLimit::Timeout(wait)).await
+    pub async fn try_lock_for(&self, wait: Duration) -> Result<MutexGuard> {
+        self.acquire(WaitLimit::Timeout(wait))
+            .await?
+            .ok_or(Error::Busy)
     }
 
     /// Acquires the lock, runs `work`, and releases the lock.
@@ -653,7 +648,7 @@ impl Mutex {
     /// let client = leasehold::Client::memory();
     /// let mutex = client.mutex("lock:report").min_hold(Duration::from_secs(60));
     /// mutex.lock().await?.release().await?;
-    /// assert!(mutex.try_lock().await?.is_none());
+    /// assert!(matches!(mutex.try_lock().await, Err(leasehold::Error::Busy)));
     /// # Ok(())
     /// # }
     /// ```

@@ -73,7 +73,7 @@ const COUNT_LIMIT: u64 = 1 << 53;
 /// let uploads = client.permit_semaphore("lock:uploads").size(3);
 /// let one = uploads.acquire().await?;
 /// let two = uploads.acquire_many(2).await?; // both or none
-/// assert!(uploads.try_acquire().await?.is_none());
+/// assert!(matches!(uploads.try_acquire().await, Err(leasehold::Error::Busy)));
 /// one.release().await?;
 /// assert_eq!(uploads.available_permits().await?, 1);
 /// two.release().await?;
@@ -167,9 +167,7 @@ impl PermitSemaphore {
         self.acquire_many(1).boxed().await
     }
 
-    /// Tries to acquire a permit without waiting. Returns `None` if no permit is available.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_acquire().await? else {..};`.
+    /// Tries to acquire a permit without waiting. Fails with [`Error::Busy`] if no permit is available.
     ///
     /// # Errors
     ///
@@ -180,22 +178,22 @@ impl PermitSemaphore {
     ///
     /// See [`acquire`](Self::acquire).
     #[doc(alias = "tryAcquire")]
-    pub async fn try_acquire(&self) -> Result<Option<Permit>> {
+    pub async fn try_acquire(&self) -> Result<Permit> {
         self.try_acquire_many(1).boxed().await
     }
 
-    /// Acquires a permit, waiting up to `wait`. Returns `None` on timeout.
+    /// Acquires a permit, waiting up to `wait`. Fails with [`Error::Busy`] on timeout.
     ///
     /// # Errors
     ///
     /// See [`acquire`](Self::acquire). If the store is still unreachable when `wait` elapses, this
-    /// method returns an error instead of `None`.
+    /// method returns an error other than `Busy`.
     ///
     /// # Cancel safety
     ///
     /// See [`acquire`](Self::acquire).
     #[doc(alias = "acquire_timeout")]
-    pub async fn try_acquire_for(&self, wait: Duration) -> Result<Option<Permit>> {
+    pub async fn try_acquire_for(&self, wait: Duration) -> Result<Permit> {
         self.try_acquire_many_for(1, wait).boxed().await
     }
 
@@ -294,7 +292,7 @@ impl PermitSemaphore {
 
     /// Tries to acquire the given number of permits without waiting.
     ///
-    /// Returns `None` and acquires none if too few are available.
+    /// If too few are available, it acquires none and fails with [`Error::Busy`].
     ///
     /// # Errors
     ///
@@ -304,13 +302,15 @@ impl PermitSemaphore {
     /// # Cancel safety
     ///
     /// See [`acquire`](Self::acquire).
-    pub async fn try_acquire_many(&self, permits: u16) -> Result<Option<Permit>> {
-        self.acquire_permits(permits, WaitLimit::NO_WAIT).await
+    pub async fn try_acquire_many(&self, permits: u16) -> Result<Permit> {
+        self.acquire_permits(permits, WaitLimit::NO_WAIT)
+            .await?
+            .ok_or(Error::Busy)
     }
 
     /// Acquires the given number of permits atomically, waiting up to `wait`.
     ///
-    /// Returns `None` on timeout.
+    /// Fails with [`Error::Busy`] on timeout.
     ///
     /// # Errors
     ///
@@ -320,13 +320,10 @@ impl PermitSemaphore {
     /// # Cancel safety
     ///
     /// See [`acquire`](Self::acquire).
-    pub async fn try_acquire_many_for(
-        &self,
-        permits: u16,
-        wait: Duration,
-    ) -> Result<Option<Permit>> {
+    pub async fn try_acquire_many_for(&self, permits: u16, wait: Duration) -> Result<Permit> {
         self.acquire_permits(permits, WaitLimit::Timeout(wait))
-            .await
+            .await?
+            .ok_or(Error::Busy)
     }
 
     /// Takes ownership of a permit that another client acquired.

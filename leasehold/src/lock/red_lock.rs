@@ -87,7 +87,7 @@ const DEFAULT_MAX_TTL: Duration = Ttl::DEFAULT.as_duration();
 /// let clients = [Client::memory(), Client::memory(), Client::memory()]; // three servers
 /// let lock = RedLock::new(&clients, "lock:orders:42");
 /// let guard = lock.lock().await?;
-/// assert!(lock.try_lock().await?.is_none());
+/// assert!(matches!(lock.try_lock().await, Err(leasehold::Error::Busy)));
 /// guard.release().await?;
 /// # Ok(())
 /// # }
@@ -138,14 +138,12 @@ impl RedLock {
         guard.ok_or(WAIT_ENDED)
     }
 
-    /// Tries to acquire the lock without waiting. Returns `None` if it is busy.
+    /// Tries to acquire the lock without waiting. Fails with [`Error::Busy`] if it is busy.
     ///
     /// Concurrent attempts can split the servers so that no caller gets a majority. The caller that
-    /// holds the first server then retries for about three round trips, and the others return `None`.
-    /// If those retries fail, every caller returns `None`. With an unresponsive server, the call can
+    /// holds the first server then retries for about three round trips, and the others return `Busy`.
+    /// If those retries fail, every caller returns `Busy`. With an unresponsive server, the call can
     /// take the [per-node timeout](Self::answer_timeout).
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_lock().await? else {..};`.
     ///
     /// # Errors
     ///
@@ -156,16 +154,18 @@ impl RedLock {
     ///
     /// See [`lock`](Self::lock).
     #[doc(alias = "tryLock")]
-    pub async fn try_lock(&self) -> Result<Option<RedLockGuard>> {
-        self.acquire(Some(WaitLimit::NO_WAIT)).await
+    pub async fn try_lock(&self) -> Result<RedLockGuard> {
+        self.acquire(Some(WaitLimit::NO_WAIT))
+            .await?
+            .ok_or(Error::Busy)
     }
 
-    /// Acquires the lock, waiting up to `wait`. Returns `None` if it stays busy.
+    /// Acquires the lock, waiting up to `wait`. Fails with [`Error::Busy`] if it stays busy.
     ///
     /// # Errors
     ///
     /// See [`lock`](Self::lock). If too few servers are available for a quorum when `wait` elapses,
-    /// this method returns an error instead of `None`. Finding that out can take up to the
+    /// this method returns an error other than `Busy`. Finding that out can take up to the
     /// [per-node timeout](Self::answer_timeout) longer than `wait`, and about a second at most.
     /// Releasing a minority of grants can add 250 ms. A server that fails after replying can count
     /// as available for up to the per-node timeout.
@@ -174,8 +174,10 @@ impl RedLock {
     ///
     /// See [`lock`](Self::lock).
     #[doc(alias = "lock_timeout")]
-    pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<RedLockGuard>> {
-        self.acquire(Some(WaitLimit::Timeout(wait))).await
+    pub async fn try_lock_for(&self, wait: Duration) -> Result<RedLockGuard> {
+        self.acquire(Some(WaitLimit::Timeout(wait)))
+            .await?
+            .ok_or(Error::Busy)
     }
 
     /// Acquires the lock, runs `work`, and releases the lock.

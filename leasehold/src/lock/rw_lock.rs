@@ -13,9 +13,7 @@ use super::setters::setters;
 use super::status::{Holder, Status};
 use super::try_with::try_with;
 use crate::engine::{self, Engine, Kind, OwnedHold, WaitLimit, admin};
-#[cfg(doc)]
-use crate::error::Error;
-use crate::error::Result;
+use crate::error::{Error, Result};
 #[cfg(doc)]
 use crate::model::Owner;
 use crate::model::{HoldId, Identity};
@@ -69,12 +67,12 @@ use crate::op::Inspected;
 /// let client = leasehold::Client::memory();
 /// let prices = client.rw_lock("lock:prices");
 /// let (first, second) = (prices.read().await?, prices.read().await?);
-/// assert!(prices.try_write().await?.is_none());
+/// assert!(matches!(prices.try_write().await, Err(leasehold::Error::Busy)));
 /// first.release().await?;
 /// second.release().await?;
 ///
 /// let writer = prices.write().await?;
-/// assert!(prices.try_read().await?.is_none());
+/// assert!(matches!(prices.try_read().await, Err(leasehold::Error::Busy)));
 /// let reader = writer.downgrade().await?; // no other writer can acquire in between
 /// reader.release().await?;
 /// # Ok(())
@@ -135,10 +133,8 @@ impl RwLock {
         guard.ok_or(WAIT_ENDED)
     }
 
-    /// Attempts to acquire a read lock without waiting, returning `None` if a writer holds the lock
-    /// or waits for it with [preference](Self::prefer_writers).
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_read().await? else {..};`.
+    /// Attempts to acquire a read lock without waiting, or fails with [`Error::Busy`] if a writer
+    /// holds the lock or waits for it with [preference](Self::prefer_writers).
     ///
     /// # Errors
     ///
@@ -148,15 +144,15 @@ impl RwLock {
     ///
     /// Same as [`read`](Self::read).
     #[doc(alias = "tryLock")]
-    pub async fn try_read(&self) -> Result<Option<ReadGuard>> {
-        self.acquire_read(WaitLimit::NO_WAIT).await
+    pub async fn try_read(&self) -> Result<ReadGuard> {
+        self.acquire_read(WaitLimit::NO_WAIT)
+            .await?
+            .ok_or(Error::Busy)
     }
 
-    /// Attempts to acquire the write lock without waiting, returning `None` if there is another
+    /// Attempts to acquire the write lock without waiting, or fails with [`Error::Busy`] if there is another
     /// reader or writer.
     ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_write().await? else {..};`.
-    ///
     /// # Errors
     ///
     /// Returns the same errors as [`Mutex::try_lock`](crate::Mutex::try_lock).
@@ -165,11 +161,13 @@ impl RwLock {
     ///
     /// Same as [`read`](Self::read).
     #[doc(alias = "tryLock")]
-    pub async fn try_write(&self) -> Result<Option<WriteGuard>> {
-        self.acquire_write(WaitLimit::NO_WAIT).await
+    pub async fn try_write(&self) -> Result<WriteGuard> {
+        self.acquire_write(WaitLimit::NO_WAIT)
+            .await?
+            .ok_or(Error::Busy)
     }
 
-    /// Waits up to `wait` to acquire a read lock, returning `None` if the lock is still busy.
+    /// Waits up to `wait` to acquire a read lock, or fails with [`Error::Busy`] if the lock is still busy.
     ///
     /// # Errors
     ///
@@ -178,11 +176,13 @@ impl RwLock {
     /// # Cancel safety
     ///
     /// Same as [`read`](Self::read).
-    pub async fn try_read_for(&self, wait: Duration) -> Result<Option<ReadGuard>> {
-        self.acquire_read(WaitLimit::Timeout(wait)).await
+    pub async fn try_read_for(&self, wait: Duration) -> Result<ReadGuard> {
+        self.acquire_read(WaitLimit::Timeout(wait))
+            .await?
+            .ok_or(Error::Busy)
     }
 
-    /// Waits up to `wait` to acquire the write lock, returning `None` if the lock is still busy.
+    /// Waits up to `wait` to acquire the write lock, or fails with [`Error::Busy`] if the lock is still busy.
     ///
     /// # Errors
     ///
@@ -191,8 +191,10 @@ impl RwLock {
     /// # Cancel safety
     ///
     /// Same as [`write`](Self::write).
-    pub async fn try_write_for(&self, wait: Duration) -> Result<Option<WriteGuard>> {
-        self.acquire_write(WaitLimit::Timeout(wait)).await
+    pub async fn try_write_for(&self, wait: Duration) -> Result<WriteGuard> {
+        self.acquire_write(WaitLimit::Timeout(wait))
+            .await?
+            .ok_or(Error::Busy)
     }
 
     /// Acquires a read lock, runs `work`, and releases the lock.
@@ -314,7 +316,7 @@ impl RwLock {
         /// let prices = client.rw_lock("lock:prices").prefer_writers();
         /// let reader = prices.read().await?;
         /// let (writer, released) = tokio::join!(prices.write(), async {
-        ///     assert!(prices.try_read().await?.is_none()); // the writer is waiting
+        ///     assert!(matches!(prices.try_read().await, Err(leasehold::Error::Busy))); // the writer is waiting
         ///     reader.release().await
         /// });
         /// released?;

@@ -61,7 +61,7 @@ use crate::op::semaphore::Add;
 /// downloads.try_set_permits(2).await?;
 /// downloads.acquire().await?;
 /// assert_eq!(downloads.available_permits().await?, 1);
-/// assert!(!downloads.try_acquire_many(2).await?);
+/// assert!(downloads.try_acquire_many(2).await.is_err());
 /// downloads.release().await?;
 /// # Ok(())
 /// # }
@@ -115,7 +115,7 @@ impl Semaphore {
         self.acquire_many(1).boxed().await
     }
 
-    /// Tries to acquire a permit without waiting. Returns `false` if none is available.
+    /// Tries to acquire a permit without waiting. Fails with [`Error::Busy`] if none is available.
     ///
     /// # Errors
     ///
@@ -126,22 +126,22 @@ impl Semaphore {
     ///
     /// See [`acquire`](Self::acquire).
     #[doc(alias = "tryAcquire")]
-    pub async fn try_acquire(&self) -> Result<bool> {
+    pub async fn try_acquire(&self) -> Result<()> {
         self.try_acquire_many(1).boxed().await
     }
 
-    /// Acquires a permit, waiting up to `wait`. Returns `false` on timeout.
+    /// Acquires a permit, waiting up to `wait`. Fails with [`Error::Busy`] on timeout.
     ///
     /// # Errors
     ///
     /// See [`acquire`](Self::acquire). If the store is still unreachable when `wait` elapses, this
-    /// method returns an error instead of `false`.
+    /// method returns an error other than `Busy`.
     ///
     /// # Cancel safety
     ///
     /// See [`acquire`](Self::acquire).
     #[doc(alias = "acquire_timeout")]
-    pub async fn try_acquire_for(&self, wait: Duration) -> Result<bool> {
+    pub async fn try_acquire_for(&self, wait: Duration) -> Result<()> {
         self.try_acquire_many_for(1, wait).boxed().await
     }
 
@@ -209,7 +209,7 @@ impl Semaphore {
 
     /// Tries to acquire the given number of permits without waiting.
     ///
-    /// Returns `false` and acquires none if too few are available.
+    /// If too few are available, it acquires none and fails with [`Error::Busy`].
     ///
     /// # Errors
     ///
@@ -219,13 +219,16 @@ impl Semaphore {
     /// # Cancel safety
     ///
     /// See [`acquire`](Self::acquire).
-    pub async fn try_acquire_many(&self, permits: u32) -> Result<bool> {
-        self.acquire_permits(permits, WaitLimit::NO_WAIT).await
+    pub async fn try_acquire_many(&self, permits: u32) -> Result<()> {
+        self.acquire_permits(permits, WaitLimit::NO_WAIT)
+            .await?
+            .then_some(())
+            .ok_or(Error::Busy)
     }
 
     /// Acquires the given number of permits atomically, waiting up to `wait`.
     ///
-    /// Returns `false` and acquires none on timeout.
+    /// On timeout, it acquires none and fails with [`Error::Busy`].
     ///
     /// # Errors
     ///
@@ -235,9 +238,11 @@ impl Semaphore {
     /// # Cancel safety
     ///
     /// See [`acquire`](Self::acquire).
-    pub async fn try_acquire_many_for(&self, permits: u32, wait: Duration) -> Result<bool> {
+    pub async fn try_acquire_many_for(&self, permits: u32, wait: Duration) -> Result<()> {
         self.acquire_permits(permits, WaitLimit::Timeout(wait))
-            .await
+            .await?
+            .then_some(())
+            .ok_or(Error::Busy)
     }
 
     /// Releases the given number of permits.

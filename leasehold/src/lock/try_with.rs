@@ -31,7 +31,7 @@ macro_rules! try_with {
         ///
         /// # Errors
         ///
-        /// Returns the same errors as
+        /// Apart from `Busy`, returns the same errors as
         #[doc = concat!("[`", stringify!($acquire), "`](Self::", stringify!($acquire), "),")]
         /// and [`Error::Lost`](crate::Error::Lost) if the lock is lost before it is released.
         ///
@@ -44,7 +44,7 @@ macro_rules! try_with {
             work: impl AsyncFnOnce(Lease) -> T,
         ) -> Result<Option<T>> {
             let acquire = futures_util::FutureExt::boxed(self.$acquire($($wait)?));
-            let Some(guard) = acquire.await? else {
+            let Some(guard) = $crate::error::OptionalExtension::optional(acquire.await)? else {
                 return Ok(None);
             };
             guard.scope(work).await.map(Some)

@@ -14,9 +14,7 @@ use super::value_computation::{Awaited, Computation, OldValue, any_value, fresh_
 use super::value_guard::ValueGuard;
 use crate::engine::value::{self, Flight, ValueCall, ValueHold, ValueTables, Written};
 use crate::engine::{AcquireRequest, Engine, Kind, ValueSettings, WaitLimit};
-#[cfg(doc)]
-use crate::error::Error;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::model::HoldId;
 
 /// A distributed mutex with a value that only its current holder can write.
@@ -227,24 +225,24 @@ impl<T> ValueMutex<T> {
         guard.ok_or(WAIT_ENDED)
     }
 
-    /// Attempts to acquire the lock without waiting, returning `None` if it is busy.
-    ///
-    /// Always match on the `Option`: `let Some(guard) = lock.try_lock().await? else {..};`.
+    /// Attempts to acquire the lock without waiting, or fails with [`Error::Busy`] if it is busy.
     ///
     /// # Errors
     ///
     /// Returns the same errors as [`lock`](Self::lock).
-    pub async fn try_lock(&self) -> Result<Option<ValueGuard<T>>> {
-        self.acquire(WaitLimit::NO_WAIT).await
+    pub async fn try_lock(&self) -> Result<ValueGuard<T>> {
+        self.acquire(WaitLimit::NO_WAIT).await?.ok_or(Error::Busy)
     }
 
-    /// Waits up to `wait` to acquire the lock, returning `None` if it is still busy.
+    /// Waits up to `wait` to acquire the lock, or fails with [`Error::Busy`] if it is still busy.
     ///
     /// # Errors
     ///
     /// Returns the same errors as [`lock`](Self::lock).
-    pub async fn try_lock_for(&self, wait: Duration) -> Result<Option<ValueGuard<T>>> {
-        self.acquire(WaitLimit::Timeout(wait)).await
+    pub async fn try_lock_for(&self, wait: Duration) -> Result<ValueGuard<T>> {
+        self.acquire(WaitLimit::Timeout(wait))
+            .await?
+            .ok_or(Error::Busy)
     }
 
     /// Returns the name of the lock, without the client's prefix.

@@ -41,13 +41,13 @@ pub(super) async fn campaign(
     };
     loop {
         let result = match access {
-            Access::Works => election.campaign(value).await.map(Some),
+            Access::Works => election.campaign(value).await,
             // A campaign that waits does not show whether the store has replied to it.
             Access::Untested | Access::RejectedSince(_) => election.try_campaign(value).await,
         };
         match result {
-            Ok(Some(leader)) => return Ok(AnyGuard::Leader(leader)),
-            Ok(None) | Err(Error::Lost(_)) => access = Access::Works,
+            Ok(leader) => return Ok(AnyGuard::Leader(leader)),
+            Err(Error::Busy | Error::Lost(_)) => access = Access::Works,
             Err(error) if error.grace_remaining().is_some() => access = Access::Works,
             Err(error)
                 if may_recover(&error, store)

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error, LockKind, Member, MultiLock};
+use leasehold::{Client, Error, LockKind, Member, MultiLock, OptionalExtension};
 use tokio::time::{Instant, sleep_until};
 
 use crate::config::{Kind, Run, WaitLimit};
@@ -62,7 +62,7 @@ pub(super) async fn acquire(
                 WaitLimit::Timeout(wait) if !wait.is_zero() => wait.min(MAX_WAIT),
                 _ => return Ok(None),
             };
-            match client.wait_until_free(name, wait).await {
+            match client.wait_until_free(name, wait).await.optional() {
                 Err(error) if !error.is_retryable() || remaining().is_zero() => return Err(error),
                 // The next request outlasts an outage, or reports it.
                 _ => retries = 0,

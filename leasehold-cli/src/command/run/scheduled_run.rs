@@ -3,7 +3,9 @@
 use std::ffi::OsString;
 use std::time::{Duration, SystemTime};
 
-use leasehold::{ActiveRun, Client, Error, Job, JobOutcome, RunOutcome, cli_support};
+use leasehold::{
+    ActiveRun, Client, Error, Job, JobOutcome, OptionalExtension, RunOutcome, cli_support,
+};
 use tokio::time::{Instant, sleep};
 
 use super::predecessor::Predecessor;
@@ -30,7 +32,8 @@ pub(super) async fn validate(client: &Client, task: &Run, spec: &JobSpec) -> Res
         Periods::Cron(_) => &Periods::Fixed(Duration::from_secs(1)),
         other => other,
     };
-    job(client, task, spec, periods).try_start().await.map(drop)
+    let started = job(client, task, spec, periods).try_start().await;
+    started.optional().map(drop)
 }
 
 fn job(client: &Client, task: &Run, spec: &JobSpec, periods: &Periods) -> Job {
