@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use leasehold::{Client, Error, RedLock, Result};
+use leasehold::{Client, Error, OptionalExtension, RedLock, Result};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -31,9 +31,9 @@ async fn assert_excludes(holder: &Client, other: &Client) -> Result<()> {
     let name = unique_name();
     let guard = holder.mutex(&name).lock().await?;
     let mutex = other.mutex(&name);
-    assert!(mutex.try_lock().await?.is_none());
+    assert!(mutex.try_lock().await.optional()?.is_none());
     guard.release().await?;
-    mutex.try_lock().await?.expect("released").release().await
+    mutex.try_lock().await?.release().await
 }
 
 #[tokio::test]
@@ -102,7 +102,7 @@ async fn renewal_keeps_a_lock_past_its_ttl() -> Result<()> {
     let name = unique_name();
     let guard = connect().await?.mutex(&name).ttl(TTL).lock().await?;
     let other = connect().await?.mutex(&name);
-    assert!(other.try_lock_for(2 * TTL).await?.is_none());
+    assert!(other.try_lock_for(2 * TTL).await.optional()?.is_none());
     guard.release().await
 }
 
@@ -125,7 +125,12 @@ async fn a_lease_expires_for_its_holder_before_another_client_acquires() -> Resu
         .fixed_lease(TTL)
         .lock()
         .await?;
-    let second = connect().await?.mutex(&name).try_lock_for(HANG).await?;
+    let second = connect()
+        .await?
+        .mutex(&name)
+        .try_lock_for(HANG)
+        .await
+        .optional()?;
     assert!(!first.is_held());
     second.expect("expired").release().await
 }
@@ -134,7 +139,7 @@ async fn a_lease_expires_for_its_holder_before_another_client_acquires() -> Resu
 async fn a_redlock_is_acquired_and_released() -> Result<()> {
     let lock = RedLock::new([connect().await?], &unique_name());
     let lock = lock.ttl(TTL).longest_lease(TTL).answer_timeout(TTL);
-    let guard = lock.try_lock_for(HANG).await?.expect("free");
+    let guard = lock.try_lock_for(HANG).await?;
     assert!(lock.is_locked().await?);
     guard.release().await
 }
@@ -143,6 +148,6 @@ async fn a_redlock_is_acquired_and_released() -> Result<()> {
 fn the_blocking_api_needs_no_runtime() -> Result<()> {
     let mutex = leasehold::blocking::Client::connect(&url())?.mutex(&unique_name());
     let guard = mutex.lock()?;
-    assert!(mutex.try_lock()?.is_none());
+    assert!(mutex.try_lock().optional()?.is_none());
     guard.release()
 }

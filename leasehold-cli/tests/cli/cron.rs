@@ -129,14 +129,11 @@ fn a_claim_of_the_blocking_api_excludes_the_cli() {
     let fixture = Fixture::redis();
     let client = blocking::Client::connect(&fixture.server().url()).unwrap();
     let job = client.job("job", PERIOD);
-    let (_, guard) = job.try_start().unwrap().unwrap();
+    let (_, guard) = job.try_start().unwrap();
     assert!(!fixture.is_free("job"));
     guard.release().unwrap();
     assert_eq!(fixture.run(ONCE, "true").wait().code, 75);
-    assert!(matches!(
-        job.try_start(),
-        Ok(Err(JobOutcome::AlreadyClaimed { .. }))
-    ));
+    assert!(matches!(job.try_start(), Err(leasehold::Error::Busy)));
 }
 
 #[test]

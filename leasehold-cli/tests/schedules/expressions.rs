@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use leasehold::{Calendar, Client, Job, Memory};
+use leasehold::{Calendar, Client, Job, Memory, OptionalExtension};
 use leasehold_test::{Random, iterations};
 use tokio::time::sleep;
 
@@ -47,7 +47,7 @@ fn times(random: &mut Random) -> (&'static str, &'static str) {
 /// Calls the job after a delay, and returns the start of the period that it ran.
 async fn call(job: &Job, (delay, wait): (Duration, Duration)) -> Option<SystemTime> {
     sleep(delay).await;
-    let (run, guard) = job.try_start_for(wait).await.unwrap().ok()?;
+    let (run, guard) = job.try_start_for(wait).await.optional().unwrap()?;
     assert!(run.started() >= run.period().start());
     guard.release().await.unwrap();
     Some(run.period().start())

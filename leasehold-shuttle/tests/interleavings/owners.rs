@@ -3,7 +3,7 @@
 use leasehold_shuttle::shuttle::future::{JoinHandle, spawn, yield_now};
 use leasehold_shuttle::shuttle::thread;
 use leasehold_shuttle::testing::stats;
-use leasehold_shuttle::{Client, Member, MultiLock, advance};
+use leasehold_shuttle::{Client, Member, MultiLock, OptionalExtension, advance};
 
 use super::{SECOND, explore, two_clients};
 
@@ -12,19 +12,9 @@ macro_rules! cycles {
     ($handle:expr, $try:ident) => {{
         let handle = $handle.clone();
         spawn(async move {
-            let guard = handle
-                .$try()
-                .await
-                .unwrap()
-                .expect("the owner finds its lock busy");
+            let guard = handle.$try().await.expect("the owner finds its lock busy");
             guard.release().await.unwrap();
-            drop(
-                handle
-                    .$try()
-                    .await
-                    .unwrap()
-                    .expect("the owner finds its lock busy"),
-            );
+            drop(handle.$try().await.expect("the owner finds its lock busy"));
         })
     }};
 }
@@ -60,7 +50,7 @@ fn an_owner_always_reads_beside_its_writes() {
         let lock = client.rw_lock("x").owner(&client.owner());
         let writes = || {
             let lock = lock.clone();
-            spawn(async move { drop(lock.try_write().await.unwrap()) })
+            spawn(async move { drop(lock.try_write().await.optional().unwrap()) })
         };
         finish(client, [writes(), writes(), cycles!(lock, try_read)]).await;
     });

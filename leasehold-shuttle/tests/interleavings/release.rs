@@ -2,7 +2,7 @@
 
 use leasehold_shuttle::shuttle::future::{spawn, yield_now};
 use leasehold_shuttle::shuttle::thread;
-use leasehold_shuttle::{Client, Memory, RedLock, testing};
+use leasehold_shuttle::{Client, Memory, OptionalExtension, RedLock, testing};
 
 use super::{client, explore, lock_and_release, two_clients};
 
@@ -33,7 +33,7 @@ fn an_acquire_does_not_overtake_the_release_of_a_dropped_guard() {
         let (client, _) = two_clients();
         let mutex = client.mutex("x");
         drop(mutex.lock().await.unwrap());
-        assert!(mutex.try_lock().await.unwrap().is_some());
+        assert!(mutex.try_lock().await.optional().unwrap().is_some());
     });
 }
 

@@ -5,7 +5,7 @@
 #![allow(clippy::expect_used, clippy::print_stdout, reason = "test helper")]
 
 use fork::Fork;
-use leasehold::Client;
+use leasehold::{Client, OptionalExtension};
 use tokio::runtime::{Builder, Runtime};
 
 fn main() {
@@ -18,7 +18,10 @@ fn main() {
             Fork::Child => {
                 let (runtime, client) = inherited.unwrap_or_else(|| connect(&url));
                 let mutex = client.mutex("lock:x").fenced();
-                let guard = runtime.block_on(mutex.try_lock()).expect("cannot lock");
+                let guard = runtime
+                    .block_on(mutex.try_lock())
+                    .optional()
+                    .expect("cannot lock");
                 match &guard {
                     Some(guard) => println!("{} {:?}", guard.hold_id(), guard.token()),
                     None => println!("busy"),

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use leasehold::OptionalExtension;
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -228,7 +229,10 @@ impl Run {
         let pool = client.permit_semaphore(PERMITS.0);
         let _ = pool.try_set_permits(PERMITS.1).await;
         let all = u16::try_from(PERMITS.1).expect("count out of range");
-        let all = pool.try_acquire_many_for(all, self.recovery()).await;
+        let all = pool
+            .try_acquire_many_for(all, self.recovery())
+            .await
+            .optional();
         let acquired = all
             .expect("permit acquire failed")
             .map_or(0, |_all| PERMITS.1);

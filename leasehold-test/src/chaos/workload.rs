@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use leasehold::{Client, Error, Result, Token};
+use leasehold::{Client, Error, OptionalExtension, Result, Token};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -201,7 +201,7 @@ impl Task {
         while !stopped.load(Ordering::SeqCst) {
             let found = counter.fetch_add(1).await;
             self.check_count(found);
-            match mutex.try_lock().await {
+            match mutex.try_lock().await.optional() {
                 Ok(Some(guard)) => {
                     self.report.grants.push((Instant::now(), self.index));
                     self.check_token(guard.token());

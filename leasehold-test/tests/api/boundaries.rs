@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use leasehold::{Client, Error, Memory};
+use leasehold::{Client, Error, Memory, OptionalExtension};
 use leasehold_test::{
     App, Backend, Cluster, DURABLE, HANG, Kind, LONG, Server, TTL, WAIT, long_timeouts, within,
 };
@@ -14,34 +14,59 @@ async fn a_zero_timeout_does_not_wait_for_an_outage_to_end() {
     let (memory, zero, start) = (Memory::new(), Duration::ZERO, Instant::now());
     let client = Client::builder().memory(&memory);
     memory.set_available(false);
-    client.mutex("x").try_lock_for(zero).await.unwrap_err();
-    client.fair_mutex("x").try_lock_for(zero).await.unwrap_err();
+    client
+        .mutex("x")
+        .try_lock_for(zero)
+        .await
+        .optional()
+        .unwrap_err();
+    client
+        .fair_mutex("x")
+        .try_lock_for(zero)
+        .await
+        .optional()
+        .unwrap_err();
     client
         .value_mutex("x")
         .try_lock_for(zero)
         .await
+        .optional()
         .unwrap_err();
-    client.rw_lock("x").try_read_for(zero).await.unwrap_err();
+    client
+        .rw_lock("x")
+        .try_read_for(zero)
+        .await
+        .optional()
+        .unwrap_err();
     client
         .multi_lock(["x", "y"])
         .try_lock_for(zero)
         .await
+        .optional()
         .unwrap_err();
     client
         .permit_semaphore("x")
         .try_acquire_for(zero)
         .await
+        .optional()
         .unwrap_err();
     client
         .semaphore("x")
         .try_acquire_for(zero)
         .await
+        .optional()
         .unwrap_err();
-    client.latch("x").try_wait_for(zero).await.unwrap_err();
+    client
+        .latch("x")
+        .try_wait_for(zero)
+        .await
+        .optional()
+        .unwrap_err();
     client
         .election("x")
         .try_campaign_for("", zero)
         .await
+        .optional()
         .unwrap_err();
     assert_eq!(start.elapsed(), zero);
 
@@ -64,11 +89,7 @@ async fn a_zero_timeout_waits_for_a_connection_only_until_that_fails() {
         .min_request_time(hour);
     let client = builder.connect(&server.url()).await.unwrap();
     let reentrant = client.mutex("x").ttl(LONG).owner(&client.owner());
-    let _guard = reentrant
-        .try_lock_for(Duration::ZERO)
-        .await
-        .unwrap()
-        .unwrap();
+    let _guard = reentrant.try_lock_for(Duration::ZERO).await.unwrap();
     server.kill();
     for mutex in [&reentrant, &client.mutex("y"), &reentrant] {
         let result = within("the call fails", mutex.try_lock_for(Duration::ZERO)).await;
@@ -108,10 +129,10 @@ async fn a_multi_lock_reports_the_outage_of_a_later_store_within_its_wait() {
         Client::builder().memory(&memory).mutex("b"),
     );
     memory.set_available(false);
-    let cause = second.try_lock_for(wait).await.unwrap_err();
+    let cause = second.try_lock_for(wait).await.optional().unwrap_err();
     let start = Instant::now();
     let both = leasehold::MultiLock::of([first, second]);
-    let error = both.try_lock_for(wait).await.unwrap_err();
+    let error = both.try_lock_for(wait).await.optional().unwrap_err();
     assert_eq!(error.to_string(), cause.to_string());
     assert!(start.elapsed() <= wait);
 }
@@ -132,13 +153,20 @@ async fn a_caller_that_blocks_after_a_zero_timeout_keeps_no_part_of_the_lock() {
     let block_until_free = || {
         let other = || {
             let client = leasehold::blocking::Client::connect(&url).unwrap();
-            let guard = client.mutex("a").try_lock_for(HANG).unwrap();
+            let guard = client.mutex("a").try_lock_for(HANG).optional().unwrap();
             guard.expect("the rollback was sent").release().unwrap();
         };
         std::thread::scope(|scope| drop(scope.spawn(other)));
     };
     let multi = leasehold::MultiLock::of([free.mutex("a"), busy.mutex("b")]);
-    assert!(multi.try_lock_for(Duration::ZERO).await.unwrap().is_none());
+    assert!(
+        multi
+            .try_lock_for(Duration::ZERO)
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     block_until_free();
     let red_lock = leasehold::RedLock::new([&free, &busy], "a")
         .ttl(LONG)
@@ -147,6 +175,7 @@ async fn a_caller_that_blocks_after_a_zero_timeout_keeps_no_part_of_the_lock() {
         red_lock
             .try_lock_for(Duration::ZERO)
             .await
+            .optional()
             .unwrap()
             .is_none()
     );
@@ -167,7 +196,11 @@ async fn an_owners_call_reports_the_outage_of_its_own_master() {
         cluster.servers[master].kill();
         let port = format!(":{}", cluster.servers[master].port());
         let mutex = client.mutex(name).owner(&client.owner());
-        mutex.try_lock_for(Duration::ZERO).await.unwrap_err();
+        mutex
+            .try_lock_for(Duration::ZERO)
+            .await
+            .optional()
+            .unwrap_err();
         let mut earlier = Box::pin(mutex.try_lock());
         assert!((&mut earlier).now_or_never().is_none());
         let later = within("the call fails", mutex.try_lock_for(Duration::ZERO)).await;
@@ -226,6 +259,7 @@ async fn a_blocked_runtime_is_named_as_the_cause() {
     let red_lock = leasehold::RedLock::new([&client], "r")
         .try_lock()
         .await
+        .optional()
         .unwrap_err();
     assert!(matches!(red_lock, Error::NoQuorum(_)));
     let (a, b, c) = tokio::join!(mutex.is_locked(), value.get(), latch.count_down());
@@ -274,7 +308,7 @@ async fn a_guard_that_outlives_its_runtime_is_lost() {
         app.exit().await;
         within("the lease ends", guard.lost()).await;
         if matches!(kind, Kind::Local) {
-            assert!(other.try_lock().await.unwrap().is_none());
+            assert!(other.try_lock().await.optional().unwrap().is_none());
             drop(guard);
         }
         assert!(

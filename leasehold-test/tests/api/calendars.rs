@@ -176,7 +176,7 @@ async fn a_call_that_waits_for_the_mutex_does_not_claim_the_next_period() {
     let slow = first.try_run(async |_, _| sleep(MINUTE * 2).await);
     let (ran, late) = tokio::join!(slow, async {
         sleep(MINUTE / 2).await;
-        let late = second.try_start_for(HOUR).await;
+        let late = cli_support::try_start_job(&second, HOUR, |_| None).await;
         assert!(world.now().await < midnight + DAY + MINUTE / 60);
         late
     });
@@ -320,7 +320,7 @@ async fn a_call_that_cron_starts_waits_only_for_an_imminent_firing() {
         world.memory.set_time(called);
         let calendar = Calendar::started_by_cron(expression, "UTC").unwrap();
         let job = world.client.calendar_job("x", calendar);
-        let (run, _guard) = job.try_start().await.unwrap().unwrap();
+        let (run, _guard) = job.try_start().await.unwrap();
         assert_eq!(run.period().start() == firing, waits, "{expression} {lead}");
         assert_eq!(run.started(), if waits { firing } else { called });
     }
@@ -330,13 +330,7 @@ async fn a_call_that_cron_starts_waits_only_for_an_imminent_firing() {
 async fn a_deployment_that_changes_the_schedule_resumes_the_interrupted_run() {
     let world = World::new();
     world.memory.set_time(UNIX_EPOCH + DAY * 14);
-    let (run, guard) = world
-        .client
-        .job("x", DAY)
-        .try_start()
-        .await
-        .unwrap()
-        .unwrap();
+    let (run, guard) = world.client.job("x", DAY).try_start().await.unwrap();
     let period = run.period();
     run.finish(RunOutcome::Interrupted).await.unwrap();
     guard.release().await.unwrap();

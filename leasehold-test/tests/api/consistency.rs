@@ -18,7 +18,7 @@ async fn permits_elections_and_jobs_can_be_inspected_and_force_unlocked() {
         let job = client.job("j", LONG);
         let permit = permits.acquire().await.unwrap();
         let leader = election.campaign("").await.unwrap();
-        let (_run, running) = job.try_start().await.unwrap().unwrap();
+        let (_run, running) = job.try_start().await.unwrap();
         assert_eq!(permits.status().await.unwrap().unwrap().holding, 1);
         assert_eq!(
             election.status().await.unwrap().unwrap().holders[0].hold,
@@ -110,18 +110,9 @@ fn blocking_kinds_have_timed_interruptible_waits_and_the_same_guard_methods() {
         blocking::RedLock::new([&client], "r"),
         blocking::Interrupt::new(),
     );
-    let _writer = rw
-        .try_write_for_interruptibly(LONG, &stop)
-        .unwrap()
-        .unwrap();
-    let _permit = permits
-        .try_acquire_for_interruptibly(LONG, &stop)
-        .unwrap()
-        .unwrap();
-    let guard = red_lock
-        .try_lock_for_interruptibly(LONG, &stop)
-        .unwrap()
-        .unwrap();
+    let _writer = rw.try_write_for_interruptibly(LONG, &stop).unwrap();
+    let _permit = permits.try_acquire_for_interruptibly(LONG, &stop).unwrap();
+    let guard = red_lock.try_lock_for_interruptibly(LONG, &stop).unwrap();
     stop.interrupt();
     for error in [
         rw.try_read_for_interruptibly(LONG, &stop).unwrap_err(),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Member, Memory, MultiLock, RedLock, Wire};
+use leasehold::{Client, Member, Memory, MultiLock, OptionalExtension, RedLock, Wire};
 use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{
     Backend, DURABLE, HANG, Kind, LONG, Proxy, Server, TaskSet, long_timeouts, step,
@@ -228,7 +228,7 @@ async fn a_permit_that_is_acquired_during_a_yield_does_not_prolong_it() {
     let (waiter, holder) = (theirs.clone(), theirs);
     workers.spawn(async move { drop(waiter.acquire_many(3).await) });
     workers.spawn(async move {
-        while let Some(permit) = holder.try_acquire().await.unwrap() {
+        while let Some(permit) = holder.try_acquire().await.optional().unwrap() {
             sleep(300 * HOLD).await;
             permit.release().await.unwrap();
             tokio::task::yield_now().await;
@@ -238,7 +238,7 @@ async fn a_permit_that_is_acquired_during_a_yield_does_not_prolong_it() {
     for _ in 0..2 {
         sleep(100 * HOLD).await;
         permit.release().await.unwrap();
-        permit = ours.try_acquire().await.unwrap().unwrap();
+        permit = ours.try_acquire().await.unwrap();
     }
     let _permit = step("the waiter", ours.acquire()).await.unwrap();
 }
@@ -256,7 +256,7 @@ async fn a_writer_that_yields_to_readers_keeps_its_preference() {
     }
     let writer = lock().prefer_writers();
     for _ in 0..HOLDS {
-        let guard = writer.try_write_for(300 * HOLD).await.unwrap().unwrap();
+        let guard = writer.try_write_for(300 * HOLD).await.unwrap();
         sleep(100 * HOLD).await;
         guard.release().await.unwrap();
     }
@@ -319,5 +319,5 @@ async fn a_waiter_that_is_not_polled_does_not_make_a_free_lock_look_busy() {
     assert!(futures_util::poll!(&mut head).is_pending());
     sleep(HOLD).await;
     held.release().await.unwrap();
-    assert!(mutex.try_lock_for(HOLD).await.unwrap().is_some());
+    assert!(mutex.try_lock_for(HOLD).await.optional().unwrap().is_some());
 }

@@ -6,7 +6,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use leasehold::testing::{self, stats};
-use leasehold::{Backoff, Client, CloseReport, Error, LeaseState, Memory, Wait};
+use leasehold::{Backoff, Client, CloseReport, Error, LeaseState, Memory, OptionalExtension, Wait};
 use leasehold_test::timing::{LEASE, REPLY_TIMEOUT, busy_timeout};
 use leasehold_test::{Backend, HANG, Kind, Server, TaskSet, eventually, spawn, within};
 use tokio::time::{Instant, sleep, timeout};
@@ -54,7 +54,12 @@ async fn polls_without_a_subscription_count_as_timer_wakes() {
     let (one, two) = (client(), client());
     let _held = one.mutex("m").lock().await.unwrap();
     testing::hold_back_subscriptions(&two, true).unwrap();
-    let got = two.mutex("m").try_lock_for(10 * SECOND).await.unwrap();
+    let got = two
+        .mutex("m")
+        .try_lock_for(10 * SECOND)
+        .await
+        .optional()
+        .unwrap();
     assert!(got.is_none());
     let polls = stats(&two).woken_by_timer;
     assert!((8..=10).contains(&polls), "{polls}");
@@ -92,7 +97,7 @@ async fn timed_waits_that_expire_together_all_report_busy() {
         let held = one.mutex("m").lock().await.unwrap();
         let tries = (0..50).map(|_| {
             let mutex = two.mutex("m");
-            spawn(async move { mutex.try_lock_for(busy_timeout(kind)).await })
+            spawn(async move { mutex.try_lock_for(busy_timeout(kind)).await.optional() })
         });
         for (number, tried) in tries.collect::<Vec<_>>().into_iter().enumerate() {
             let result = tried.await.unwrap();
@@ -165,7 +170,7 @@ async fn an_unanswered_force_unlock_is_not_retried() {
         "{result:?}"
     );
     // The server executes the one request, and no other follows it.
-    let next = other.mutex("m").try_lock_for(HANG).await.unwrap().unwrap();
+    let next = other.mutex("m").try_lock_for(HANG).await.unwrap();
     assert!(mutex.is_held_by(next.hold_id()).await.unwrap());
     next.release().await.unwrap();
     drop(held);
@@ -224,7 +229,12 @@ async fn a_slow_poller_does_not_block_other_waiters() {
     let poller = spawn(async move { poller.lock().await });
     sleep(SECOND).await;
     held.release().await.unwrap();
-    let got = two.mutex("m").try_lock_for(20 * SECOND).await.unwrap();
+    let got = two
+        .mutex("m")
+        .try_lock_for(20 * SECOND)
+        .await
+        .optional()
+        .unwrap();
     assert!(got.is_some(), "the lock was free the whole time");
     poller.abort();
 }

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use leasehold::{Client, Error, Examined, RunOutcome, Severity, Topic};
+use leasehold::{Client, Error, Examined, OptionalExtension, RunOutcome, Severity, Topic};
 use leasehold_test::timing::REPLY_TIMEOUT;
 use leasehold_test::{
     LONG, Random, TTL, Tmpfs, assert_outlasts_ttl, eventually, isolated_async,
@@ -122,7 +122,7 @@ async fn a_new_client_deletes_a_value_that_has_grown_until_the_disk_was_full() {
             let operator = connect(&disk).await;
             assert_value(&operator, &name, &value[20..]).await;
             let mutex = operator.value_mutex(&name).fenced();
-            let mut guard = mutex.try_lock().await.unwrap().unwrap();
+            let mut guard = mutex.try_lock().await.unwrap();
             let before = file_len(&disk);
             guard.clear().await.unwrap();
             guard.release().await.unwrap();
@@ -139,12 +139,7 @@ async fn releases_that_lengthen_a_record_work_after_acquires_were_refused() {
         let disk = Tmpfs::mount(1);
         let client = connect(&disk).await;
         let minimum = client.mutex("{x}minimum").min_hold(LONG).lock().await;
-        let (run, job_guard) = client
-            .job("{x}job", LONG)
-            .try_start()
-            .await
-            .unwrap()
-            .unwrap();
+        let (run, job_guard) = client.job("{x}job", LONG).try_start().await.unwrap();
         let semaphore = client.semaphore("{x}semaphore");
         semaphore.try_set_permits(0).await.unwrap();
         let mut guards = vec![];
@@ -152,7 +147,7 @@ async fn releases_that_lengthen_a_record_work_after_acquires_were_refused() {
         // A lock with a minimum hold time needs no hold file, so only the lock file limits these.
         let refused = loop {
             let mutex = client.mutex(&format!("{{x}}{}", guards.len()));
-            match mutex.min_hold(LONG).try_lock().await {
+            match mutex.min_hold(LONG).try_lock().await.optional() {
                 Ok(guard) => guards.push(guard.unwrap()),
                 refused => break refused,
             }
@@ -188,7 +183,7 @@ async fn a_value_can_be_deleted_after_other_names_have_filled_its_file() {
         {
             counters += 1;
         }
-        let mut guard = client.value_mutex("x").try_lock().await.unwrap().unwrap();
+        let mut guard = client.value_mutex("x").try_lock().await.unwrap();
         guard.clear().await.unwrap();
         guard.release().await.unwrap();
     })
@@ -202,7 +197,7 @@ async fn a_full_disk_renews_locks_and_wakes_waiters() {
         let (client, other) = (connect(&disk).await, connect(&disk).await);
         commit(&client, "x", b"value").await.unwrap();
         disk.fill();
-        assert_refused(client.mutex("new").try_lock().await, &disk, FULL);
+        assert_refused(client.mutex("new").try_lock().await.optional(), &disk, FULL);
         let guard = client.mutex("x").ttl(TTL).lock().await.unwrap();
         let waiter = spawn(async move { other.mutex("x").lock().await });
         assert_outlasts_ttl(&guard.lease()).await;
@@ -221,12 +216,24 @@ async fn only_a_lock_with_a_value_is_granted_without_a_hold_file() {
         let client = connect(&disk).await;
         commit(&client, "x", b"value").await.unwrap();
         disk.fill();
-        assert_refused(client.mutex("{x}other").try_lock().await, &disk, FULL);
+        assert_refused(
+            client.mutex("{x}other").try_lock().await.optional(),
+            &disk,
+            FULL,
+        );
         let mutex = client.mutex("x").ttl(LONG);
         let guard = mutex.lock().await.unwrap();
         assert!(guard.hold_file().unwrap().is_none());
         let other = connect(&disk).await;
-        assert!(other.mutex("x").try_lock().await.unwrap().is_none());
+        assert!(
+            other
+                .mutex("x")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         assert!(!guard.hand_over().await.unwrap());
         assert!(!mutex.is_locked().await.unwrap());
     })
@@ -325,7 +332,12 @@ async fn a_lock_file_beyond_the_limit_on_file_sizes_grants_no_lock() {
         // The lower limits leave no room for the hold file either.
         for limit in [2 * BLOCK_LEN, 45, 0] {
             limit_file_size(Some(limit));
-            let refused = client.value_mutex("x").try_lock().await.unwrap_err();
+            let refused = client
+                .value_mutex("x")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap_err();
             limit_file_size(None);
             assert!(refused.to_string().contains("ulimit -f"), "{refused}");
         }
@@ -349,7 +361,7 @@ async fn a_full_disk_rejects_new_locks_and_keeps_held_ones() {
             assert!(guards.len() < 1_000, "the limit was never reached");
             // The hash tag puts every lock in one file.
             let mutex = client.mutex(&format!("{{x}}{}", guards.len()));
-            match mutex.try_lock().await {
+            match mutex.try_lock().await.optional() {
                 Ok(guard) => guards.push(guard.expect("the lock is uncontended")),
                 Err(refused) => break refused,
             }

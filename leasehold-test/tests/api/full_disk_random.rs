@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 use futures_util::future::{FutureExt, LocalBoxFuture};
-use leasehold::{Client, Error, RunOutcome, Wire};
+use leasehold::{Client, Error, OptionalExtension, RunOutcome, Wire};
 use leasehold_test::{LONG, Random, Tmpfs, eventually, isolated_with_mounts, iterations};
 
 use crate::full_disk::random_bytes;
@@ -86,7 +86,7 @@ impl Model {
         let mutex = client.mutex(name);
         macro_rules! release {
             ($acquire:expr) => {
-                $acquire.await?.unwrap().release().boxed_local()
+                $acquire.await.optional()?.unwrap().release().boxed_local()
             };
         }
         Ok(match kind {
@@ -120,7 +120,7 @@ impl Model {
         let len = self.random.between(longest.saturating_sub(100), longest);
         let value = random_bytes(&mut self.random, len);
         let mutex = self.client.value_mutex(&name);
-        if let Some(guard) = self.unless_refused(mutex.try_lock().await) {
+        if let Some(guard) = self.unless_refused(mutex.try_lock().await.optional()) {
             let mut guard = guard.unwrap();
             let written = if self.random.between(0, 2) == 0 {
                 guard.commit(value.clone()).await
@@ -138,7 +138,7 @@ impl Model {
 
     async fn delete_value(&mut self) {
         let name = self.name("value");
-        let acquired = self.client.value_mutex(&name).try_lock().await;
+        let acquired = self.client.value_mutex(&name).try_lock().await.optional();
         // Other names in the file may have used the room for another holder.
         if let Some(guard) = self.unless_refused(acquired) {
             let mut guard = guard.unwrap();
@@ -177,7 +177,7 @@ impl Model {
         if self.random.between(0, 2) == 0 {
             self.disk.free();
             assert!(semaphore.try_set_permits(1).await.unwrap());
-            assert!(semaphore.try_acquire().await.unwrap());
+            assert!(semaphore.try_acquire().await.optional().unwrap().is_some());
             self.disk.fill();
             semaphore.release().await.unwrap();
             assert_eq!(semaphore.available_permits().await.unwrap(), 1);
@@ -201,7 +201,7 @@ impl Model {
     async fn use_job(&mut self) {
         let name = self.name("job");
         let job = self.client.job(&name, LONG);
-        if let Some(started) = self.unless_refused(job.try_start().await) {
+        if let Some(started) = self.unless_refused(job.try_start().await.optional()) {
             let (run, guard) = started.unwrap();
             self.disk.fill();
             run.finish(RunOutcome::Succeeded).await.unwrap();

@@ -1,6 +1,6 @@
 //! `ClientBuilder::connect_lazy`, which creates a client without awaiting.
 
-use leasehold::{Client, ClientBuilder, Error};
+use leasehold::{Client, ClientBuilder, Error, OptionalExtension};
 use leasehold_test::{Backend, Cluster, Group, Kind, Server, step};
 
 /// Checks that a client of `url` works, and that it names its process as an awaited one does.
@@ -10,7 +10,15 @@ async fn assert_equals_an_awaited_client(url: &str) {
     let lazy = builder().connect_lazy(url).unwrap();
     for (holder, other) in [(&lazy, &awaited), (&awaited, &lazy)] {
         let guard = step("the lock", holder.mutex("x").lock()).await.unwrap();
-        assert!(other.mutex("x").try_lock().await.unwrap().is_none());
+        assert!(
+            other
+                .mutex("x")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         let status = other.mutex("x").status().await.unwrap().unwrap();
         assert!(format!("{status:?}").contains("orders"), "{status:?}");
         guard.release().await.unwrap();

@@ -4,7 +4,7 @@ use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use leasehold::{Client, testing};
+use leasehold::{Client, OptionalExtension, testing};
 use leasehold_test::timing::REPLY_TIMEOUT;
 use leasehold_test::{Backend, HANG, Kind, TTL, eventually, spawn, waiters_parked};
 use tokio::time::timeout;
@@ -47,7 +47,7 @@ async fn a_client_recreates_removed_directories_and_its_socket() {
         let (store, client, dir) = connect().await;
         let other = store.client().await;
         fs::remove_dir_all(dir.join(removed)).unwrap();
-        let guard = other.mutex("m").try_lock().await.unwrap().unwrap();
+        let guard = other.mutex("m").try_lock().await.unwrap();
         let mutex = client.mutex("m");
         let waiter = spawn(async move { mutex.lock().await.unwrap() });
         eventually("the waiter has a socket", async || {
@@ -72,7 +72,15 @@ async fn a_holder_recreates_its_removed_hold_file() {
     eventually("the hold file is recreated", async || path.exists()).await;
     assert!(is_locked(&path));
     let other = store.client().await;
-    assert!(other.mutex("m").try_lock().await.unwrap().is_none());
+    assert!(
+        other
+            .mutex("m")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     guard.release().await.unwrap();
     assert!(!path.exists());
 }
@@ -96,7 +104,7 @@ async fn a_replaced_directory_is_checked_again() {
     fs::remove_dir_all(&dir).unwrap();
     fs::create_dir_all(dir.join("holds")).unwrap();
     fs::set_permissions(&dir, fs::Permissions::from_mode(0o777)).unwrap();
-    let error = client.mutex("m").try_lock().await.unwrap_err();
+    let error = client.mutex("m").try_lock().await.optional().unwrap_err();
     assert!(error.to_string().contains("mode 777"), "{error}");
     assert_eq!(entries(&dir), [dir.join("holds")]);
 }

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::sync::mpsc::{self, TryRecvError};
 use std::time::Duration;
 
-use leasehold::{Client, Error, LeaseState};
+use leasehold::{Client, Error, LeaseState, OptionalExtension};
 use leasehold_test::timing::REPLY_TIMEOUT;
 use leasehold_test::{
     Backend, HANG, Kind, PAST_TTL, TTL, TaskSet, eventually, isolated_async, spawn, step,
@@ -49,7 +49,7 @@ async fn the_descriptor_limit_rejects_new_holds_and_loses_none() {
         let mut guards = vec![other.mutex("other").ttl(ttl).lock().await.unwrap()];
         let refused = loop {
             let mutex = client.mutex(&guards.len().to_string()).ttl(ttl);
-            match mutex.try_lock().await {
+            match mutex.try_lock().await.optional() {
                 Ok(guard) => guards.push(guard.unwrap()),
                 Err(error) => break error,
             }
@@ -64,7 +64,7 @@ async fn the_descriptor_limit_rejects_new_holds_and_loses_none() {
         for guard in guards {
             guard.release().await.unwrap();
         }
-        assert!(refused_mutex.try_lock().await.unwrap().is_some());
+        assert!(refused_mutex.try_lock().await.optional().unwrap().is_some());
     })
     .await;
 }
@@ -88,7 +88,15 @@ async fn holds_survive_an_application_that_uses_every_descriptor() {
         let (refused, ()) = tokio::join!(new.try_lock(), sleep(PAST_TTL));
         assert_ne!(first.lease().state(), LeaseState::Lost);
         assert_names_the_limit(&refused.unwrap_err());
-        assert!(other.mutex("m").try_lock().await.unwrap().is_none());
+        assert!(
+            other
+                .mutex("m")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         adopted.release().await.unwrap();
         first.release().await.unwrap();
         second.release().await.unwrap();

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use leasehold::{Client, Error, LeaseState};
+use leasehold::{Client, Error, LeaseState, OptionalExtension};
 use leasehold_test::{HANG, HolderProcess, assert_lost_at_renewal, isolated_async};
 use tempfile::TempDir;
 use tokio::time::timeout;
@@ -103,7 +103,7 @@ async fn a_corrupt_file_is_reported_and_left_unchanged() {
         let mut file = fs::read(&path).unwrap();
         corrupt(&mut file);
         fs::write(&path, &file).unwrap();
-        let result = client.mutex("{x}3").try_lock().await;
+        let result = client.mutex("{x}3").try_lock().await.optional();
         assert!(
             matches!(result, Err(Error::Protocol(_))),
             "{what}: {result:?}"

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use leasehold::{Client, Error, LeaseState, MutexGuard, testing};
+use leasehold::{Client, Error, LeaseState, MutexGuard, OptionalExtension, testing};
 use leasehold_test::timing::{LEASE, REPLY_TIMEOUT};
 use leasehold_test::{
     HANG, PAST_TTL, TTL, TaskSet, assert_lost_at_renewal, eventually, isolated_async, spawn,
@@ -62,12 +62,33 @@ async fn two_clients_on_one_directory_exclude_each_other() {
     let (a, b) = (client(dir.path()).await, client(dir.path()).await);
     assert_eq!(a.directory(), Some(dir.path()));
     let guard = a.mutex("name").lock().await.unwrap();
-    assert!(b.mutex("name").try_lock().await.unwrap().is_none());
-    assert!(b.mutex("another").try_lock().await.unwrap().is_some());
+    assert!(
+        b.mutex("name")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
+    assert!(
+        b.mutex("another")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
     let status = b.mutex("name").status().await.unwrap().unwrap();
     assert_eq!(status.holders[0].hold, *guard.hold_id());
     guard.release().await.unwrap();
-    assert!(b.mutex("name").try_lock().await.unwrap().is_some());
+    assert!(
+        b.mutex("name")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
 }
 
 #[tokio::test]
@@ -75,7 +96,14 @@ async fn different_directories_have_independent_locks() {
     let (here, there) = (directory(), directory());
     let (a, b) = (client(here.path()).await, client(there.path()).await);
     let _guard = a.mutex("name").lock().await.unwrap();
-    assert!(b.mutex("name").try_lock().await.unwrap().is_some());
+    assert!(
+        b.mutex("name")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -170,7 +198,7 @@ async fn dropping_a_guard_releases_the_lock() {
     let dir = directory();
     let (a, b) = (client(dir.path()).await, client(dir.path()).await);
     drop(a.mutex("name").lock().await.unwrap());
-    let guard = b.mutex("name").try_lock_for(HANG).await.unwrap();
+    let guard = b.mutex("name").try_lock_for(HANG).await.optional().unwrap();
     assert!(guard.is_some());
 }
 
@@ -182,7 +210,7 @@ async fn no_files_remain_after_all_locks_are_released() {
     assert_eq!(lock_files(dir.path()).len(), 1);
     assert_eq!(hold_files(dir.path()), 1);
     let late = b.mutex("name");
-    let late = late.try_lock_for(REPLY_TIMEOUT).await;
+    let late = late.try_lock_for(REPLY_TIMEOUT).await.optional();
     assert!(late.unwrap().is_none());
     guard.release().await.unwrap();
     assert_eq!(lock_files(dir.path()), Vec::<PathBuf>::new());
@@ -217,7 +245,7 @@ async fn a_forgotten_hold_expires_after_its_ttl() {
     let b = client(dir.path()).await;
     let status = b.mutex("name").status().await.unwrap().unwrap();
     assert_eq!(status.holders[0].hold, hold);
-    let guard = b.mutex("name").try_lock_for(HANG).await.unwrap();
+    let guard = b.mutex("name").try_lock_for(HANG).await.optional().unwrap();
     assert!(guard.is_some());
     assert!(taken.elapsed() >= ttl - Duration::from_millis(1));
 }
@@ -228,7 +256,7 @@ async fn a_fixed_lease_expires_while_its_holder_is_alive() {
     let (a, b) = (client(dir.path()).await, client(dir.path()).await);
     let short = a.mutex("name").fixed_lease(Duration::from_millis(100));
     let guard = short.lock().await.unwrap();
-    let other = b.mutex("name").try_lock_for(HANG).await.unwrap();
+    let other = b.mutex("name").try_lock_for(HANG).await.optional().unwrap();
     assert!(other.is_some());
     assert_eq!(guard.lease().state(), LeaseState::Lost);
     assert!(matches!(guard.release().await, Err(Error::Lost(_))));
@@ -254,7 +282,14 @@ async fn a_handed_over_lock_is_released_when_the_last_process_exits() {
         let mut child = spawn_inheritor(&guard);
         assert!(guard.hand_over().await.unwrap());
         a.close().await;
-        assert!(b.mutex("name").try_lock().await.unwrap().is_none());
+        assert!(
+            b.mutex("name")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         let mutex = b.mutex("name");
         let waiter = spawn(async move { mutex.lock().await.unwrap() });
         wait_subscribed(&b).await;
@@ -293,7 +328,14 @@ async fn connecting_removes_the_locks_of_dead_processes() {
         let b = client(dir.path()).await;
         assert_eq!(lock_files(dir.path()), Vec::<PathBuf>::new());
         assert_eq!(hold_files(dir.path()), 0);
-        assert!(b.mutex("name").try_lock().await.unwrap().is_some());
+        assert!(
+            b.mutex("name")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_some()
+        );
     })
     .await;
 }
@@ -341,7 +383,14 @@ async fn a_lock_from_a_previous_boot_is_not_held() {
     assert!(a.mutex("name").is_locked().await.unwrap());
     fs::write(&file, with_other_boot_id(held, ("", ""))).unwrap();
     assert!(!a.mutex("name").is_locked().await.unwrap());
-    assert!(a.mutex("name").try_lock().await.unwrap().is_some());
+    assert!(
+        a.mutex("name")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
 }
 
 /// Makes the first record of the lock `name` look like that of a container with its own boot ID.
@@ -374,7 +423,7 @@ async fn a_store_with_a_live_holder_of_another_boot_id_is_refused() {
     }
     let b = client(dir.path()).await;
     for name in names {
-        let error = b.mutex(name).try_lock().await.unwrap_err();
+        let error = b.mutex(name).try_lock().await.optional().unwrap_err();
         assert!(error.to_string().contains("another boot ID"), "{error}");
     }
     assert!(matches!(b.list("*").await, Err(Error::Config(_))));
@@ -386,7 +435,7 @@ async fn a_store_with_a_live_holder_of_another_boot_id_is_refused() {
     let _hold = live.forget();
     let mut guards = vec![];
     for name in names {
-        guards.push(b.mutex(name).try_lock().await.unwrap().unwrap());
+        guards.push(b.mutex(name).try_lock().await.unwrap());
     }
     assert!(!is_reported().await);
 }
@@ -405,7 +454,7 @@ async fn tokens_keep_increasing_across_a_reboot() {
     let ahead = before.get().to_string().replacen('1', "8", 1);
     let held = with_other_boot_id(held, (&before.to_string(), &ahead));
     fs::write(&file, held).unwrap();
-    let guard = fenced.try_lock().await.unwrap().unwrap();
+    let guard = fenced.try_lock().await.unwrap();
     assert_eq!(
         guard.token().unwrap().get(),
         ahead.parse::<u64>().unwrap() + 1
@@ -473,7 +522,11 @@ async fn a_request_dropped_while_the_file_is_locked_never_executes() {
     let wait = Duration::from_millis(30);
     let mutex = a.mutex("{x}2");
     assert!(tokio::time::timeout(wait, mutex.lock()).await.is_err());
-    let error = mutex.try_lock_for(REPLY_TIMEOUT).await.unwrap_err();
+    let error = mutex
+        .try_lock_for(REPLY_TIMEOUT)
+        .await
+        .optional()
+        .unwrap_err();
     assert!(error.is_retryable(), "{error:?}");
     assert_eq!(
         testing::stats(&a).owed,
@@ -525,6 +578,6 @@ async fn a_value_survives_a_reboot() {
         with_other_boot_id(fs::read(&file).unwrap(), ("", "")),
     )
     .unwrap();
-    let next = mutex.try_lock().await.unwrap().unwrap();
+    let next = mutex.try_lock().await.unwrap();
     assert_eq!((next.value(), next.was_abandoned()), (Some(&vec![2]), true));
 }

@@ -5,7 +5,9 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use leasehold::testing::{self, stats};
-use leasehold::{Backoff, Client, Error, LeaseState, Member, Memory, MultiLock, RedLock, Wait};
+use leasehold::{
+    Backoff, Client, Error, LeaseState, Member, Memory, MultiLock, OptionalExtension, RedLock, Wait,
+};
 use leasehold_test::{Port, TaskSet, spawn};
 use tokio::task::coop::{consume_budget, has_budget_remaining};
 use tokio::time::{Instant, advance, sleep};
@@ -95,7 +97,7 @@ async fn a_hold_is_lost_immediately_after_a_clock_jump() {
     // Simulate a suspend: the lease expires without any task running.
     advance(31 * SECOND).await;
     assert_eq!(guard.lease().state(), LeaseState::Lost);
-    let next = two.mutex("m").try_lock().await.unwrap().unwrap();
+    let next = two.mutex("m").try_lock().await.unwrap();
     assert!(matches!(guard.release().await, Err(Error::Lost(_))));
     let seen = two.mutex("m").status().await.unwrap().unwrap();
     assert_eq!(&seen.holders[0].hold, next.hold_id());
@@ -130,7 +132,12 @@ async fn try_lock_for_times_out_to_the_millisecond() {
     let (one, two) = two_clients();
     let _guard = one.mutex("m").lock().await.unwrap();
     let begun = Instant::now();
-    let got = two.mutex("m").try_lock_for(100 * SECOND).await.unwrap();
+    let got = two
+        .mutex("m")
+        .try_lock_for(100 * SECOND)
+        .await
+        .optional()
+        .unwrap();
     assert!(got.is_none());
     let took = begun.elapsed();
     let bound = 100 * SECOND + Duration::from_millis(2);
@@ -255,7 +262,7 @@ async fn a_permit_is_renewed_for_an_hour_and_expires_once_forgotten() {
     ours.set_permits(2).await.unwrap();
     let (kept, left) = (ours.acquire().await.unwrap(), ours.acquire().await.unwrap());
     sleep(3600 * SECOND).await;
-    assert!(kept.is_held() && theirs.try_acquire().await.unwrap().is_none());
+    assert!(kept.is_held() && theirs.try_acquire().await.optional().unwrap().is_none());
     let begun = Instant::now();
     let _ = left.forget();
     let next = theirs.acquire().await.unwrap();
@@ -309,5 +316,12 @@ async fn half_of_the_stores_is_not_a_quorum() {
     let (one, two): (Vec<_>, Vec<_>) = (0..4).map(|_| two_clients()).unzip();
     let _first = one[0].mutex("x").lock().await.unwrap();
     let _second = one[1].mutex("x").lock().await.unwrap();
-    assert!(RedLock::new(&two, "x").try_lock().await.unwrap().is_none());
+    assert!(
+        RedLock::new(&two, "x")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use leasehold::{Client, Error, LeaseState, Loss, Memory};
+use leasehold::{Client, Error, LeaseState, Loss, Memory, OptionalExtension};
 use leasehold_test::spawn;
 use tokio::time::{sleep, timeout};
 
@@ -21,7 +21,7 @@ async fn a_lock_survives_a_short_outage_but_not_a_long_one() {
     let dropped = client.mutex("dropped").lock().await.unwrap();
     memory.set_available(false);
     drop(dropped);
-    let error = client.mutex("new").try_lock().await.unwrap_err();
+    let error = client.mutex("new").try_lock().await.optional().unwrap_err();
     assert!(error.is_retryable() && !error.outcome_is_unknown());
     client.check_health().await.unwrap_err();
     client.examine().await.unwrap_err();
@@ -29,7 +29,15 @@ async fn a_lock_survives_a_short_outage_but_not_a_long_one() {
     assert_eq!(guard.state(), LeaseState::Uncertain);
 
     memory.set_available(true);
-    assert!(client.mutex("dropped").try_lock().await.unwrap().is_some());
+    assert!(
+        client
+            .mutex("dropped")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
     sleep(SECOND).await;
     assert_eq!(guard.state(), LeaseState::Held);
     memory.set_available(false);
@@ -51,7 +59,14 @@ async fn a_request_whose_reply_is_lost_has_been_executed() {
         .unwrap()
         .unwrap();
     memory.lose_replies(usize::MAX);
-    assert!(mutex.try_lock().await.unwrap_err().outcome_is_unknown());
+    assert!(
+        mutex
+            .try_lock()
+            .await
+            .optional()
+            .unwrap_err()
+            .outcome_is_unknown()
+    );
     client.check_health().await.unwrap_err();
     memory.lose_replies(0);
     assert!(!mutex.is_locked().await.unwrap());
@@ -65,7 +80,7 @@ async fn a_holder_restores_its_lock_while_new_locks_pause() {
     let (token, started) = (old.token(), tokio::time::Instant::now());
     memory.lose_data();
     let rival = Client::builder().memory(&memory).mutex("m").fenced();
-    assert!(rival.try_lock().await.unwrap().is_none());
+    assert!(rival.try_lock().await.optional().unwrap().is_none());
     assert_eq!(started.elapsed(), SECOND * 2);
     old.release().await.unwrap();
     assert!(rival.lock().await.unwrap().token() > token);
@@ -81,7 +96,7 @@ async fn a_memory_url_accepts_the_parameters_of_production() {
         .await
         .unwrap();
     assert!(other.mutex("m").is_locked().await.unwrap());
-    let too_long = mutex.ttl(SECOND * 65).try_lock().await;
+    let too_long = mutex.ttl(SECOND * 65).try_lock().await.optional();
     assert!(matches!(too_long, Err(Error::Config(_))));
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error, MultiLock};
+use leasehold::{Client, Error, MultiLock, OptionalExtension};
 use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{Proxy, Server, WAIT, step};
 
@@ -21,7 +21,11 @@ async fn the_shortest_wait_acquires_free_members() {
     let atomic = client.multi_lock(["a", "b", "c"]);
     let sequential = MultiLock::of(["a", "b", "c"].map(|name| client.mutex(name).fenced()));
     for locks in [atomic, sequential] {
-        let guard = locks.try_lock_for(Duration::from_nanos(1)).await.unwrap();
+        let guard = locks
+            .try_lock_for(Duration::from_nanos(1))
+            .await
+            .optional()
+            .unwrap();
         guard.expect("no member is busy").release().await.unwrap();
     }
 }
@@ -36,7 +40,7 @@ async fn a_member_whose_store_is_down_is_an_error() {
     server.kill();
     let locks = MultiLock::of([up.mutex("a"), down.mutex("b")]);
     for wait in [Duration::from_nanos(1), Duration::from_millis(100)] {
-        let result = locks.try_lock_for(wait).await;
+        let result = locks.try_lock_for(wait).await.optional();
         assert!(
             matches!(result, Err(Error::Unavailable { .. })),
             "{result:?}"
@@ -55,8 +59,12 @@ async fn a_lease_that_expires_before_the_last_member_is_acquired_is_an_error() {
         .fixed_lease(Duration::from_millis(100));
     let locks = MultiLock::of([first, client.mutex("b")]).outage(WAIT);
     let results = [
-        locks.try_lock().await.map(drop),
-        locks.try_lock_for(Duration::from_nanos(1)).await.map(drop),
+        locks.try_lock().await.optional().map(drop),
+        locks
+            .try_lock_for(Duration::from_nanos(1))
+            .await
+            .optional()
+            .map(drop),
         step("the outage timeout", locks.lock()).await.map(drop),
     ];
     for result in results {

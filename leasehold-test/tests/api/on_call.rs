@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use leasehold::{Client, Memory, MutexGuard, Status};
+use leasehold::{Client, Memory, MutexGuard, OptionalExtension, Status};
 use leasehold_test::{Backend, Kind, Random, Server, TaskSet, eventually};
 use tokio::time::sleep;
 
@@ -176,7 +176,7 @@ async fn the_renewal_of_a_forgotten_hold_is_soon_unknown() {
         for _ in 0..10 {
             let mut short_hold = None;
             if has_short_holds {
-                short_hold = client.mutex("y").try_lock().await.unwrap();
+                short_hold = client.mutex("y").try_lock().await.optional().unwrap();
             }
             sleep(Duration::from_millis(370)).await;
             drop(short_hold);

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Client, Error, LeaseState, Mutex, MutexGuard, Refusal};
+use leasehold::{Client, Error, LeaseState, Mutex, MutexGuard, OptionalExtension, Refusal};
 use leasehold_test::timing::{LEASE, REPLY_TIMEOUT, assert_held};
 use leasehold_test::{
     Backend, Canceler, HANG, HolderProcess, Kind, PAST_TTL, Random, Server, TTL,
@@ -117,7 +117,7 @@ async fn an_unanswered_reentry_fails_and_is_rolled_back() {
     let mutex = client.mutex("m").owner(&client.owner());
     let outer = mutex.lock().await.unwrap();
     server.pause();
-    let error = mutex.try_lock().await.unwrap_err();
+    let error = mutex.try_lock().await.optional().unwrap_err();
     assert!(error.is_retryable(), "{error:?}");
     assert_eq!(outer.lease().state(), LeaseState::Held);
     server.resume();
@@ -167,7 +167,7 @@ async fn an_acquire_behind_the_owners_in_flight_acquire_reenters() {
     sleep(SHORT).await;
     server.resume();
     let (one, two) = within("both", both).await.unwrap();
-    let (one, two) = (one.unwrap(), two.unwrap().expect("the owner re-enters"));
+    let (one, two) = (one.unwrap(), two.expect("the owner re-enters"));
     assert_eq!(one.hold_id(), two.hold_id());
     assert_eq!(mutex.hold_count(&owner).await.unwrap(), 2);
     drop((one, two));
@@ -195,7 +195,7 @@ async fn random_outages_leak_no_hold_count() {
                         let result = canceler.run(delay, mutex.lock()).await;
                         guards.extend(result.and_then(Result::ok));
                     }
-                    1 => guards.extend(mutex.try_lock().await.ok().flatten()),
+                    1 => guards.extend(mutex.try_lock().await.optional().ok().flatten()),
                     2 => drop(guards.pop()),
                     3 => {
                         if let Some(guard) = guards.pop() {
@@ -276,7 +276,7 @@ async fn a_reentry_without_pexpire_permission_leaves_the_count_unchanged() {
         .query::<()>(&["ACL", "SETUSER", "bob", "-pexpire"])
         .await;
     let longer = client.mutex("m").owner(&owner).ttl(Duration::from_secs(90));
-    let error = longer.try_lock().await.unwrap_err();
+    let error = longer.try_lock().await.optional().unwrap_err();
     assert!(
         matches!(error, Error::Refused(Refusal::Permission(_))),
         "{error:?}"
@@ -339,6 +339,14 @@ async fn an_adopted_local_hold_stays_bound_to_its_process() {
     timeout(HANG, guard.lost())
         .await
         .expect("the hold is lost when its process exits");
-    assert!(client.mutex("m").try_lock().await.unwrap().is_some());
+    assert!(
+        client
+            .mutex("m")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
     assert_lost_at_renewal(guard.release().await);
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex as StdMutex};
 use std::time::Duration;
 
 use leasehold::testing::{self, stats};
-use leasehold::{Backoff, Client, Memory, Wait};
+use leasehold::{Backoff, Client, Memory, OptionalExtension, Wait};
 use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{
     HANG, Proxy, Random, Server, TaskSet, eventually, spawn, waiters_parked, within,
@@ -41,7 +41,7 @@ async fn delays(backoff: Backoff, wait: Duration) -> Vec<Duration> {
     record_requests(&two, &sent_at);
     let mutex = two.mutex("m").wait(Wait::Poll(backoff));
     let begun = Instant::now();
-    assert!(mutex.try_lock_for(wait).await.unwrap().is_none());
+    assert!(mutex.try_lock_for(wait).await.optional().unwrap().is_none());
     let took = begun.elapsed();
     assert!(took >= wait && took <= wait + 2 * MILLI, "{took:?}");
     assert_eq!(stats(&two).left(), 0);
@@ -193,12 +193,12 @@ async fn a_lock_granted_at_the_deadline_is_returned_or_released() {
                 held.release().await.unwrap();
             });
             let acquired = match got {
-                Ok(Some(guard)) => {
+                Ok(guard) => {
                     assert!(near.is_held_by(guard.hold_id()).await.unwrap());
                     guard.release().await.unwrap();
                     true
                 }
-                Ok(None) | Err(_) => false,
+                Err(_) => false,
             };
             (acquired, near)
         });

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use leasehold::{
-    Backoff, Client, Error, FairMutex, Memory, MultiLock, Mutex, PermitSemaphore, Result, RwLock,
-    Wait, Wire,
+    Backoff, Client, Error, FairMutex, Memory, MultiLock, Mutex, OptionalExtension,
+    PermitSemaphore, Result, RwLock, Wait, Wire,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -146,7 +146,7 @@ async fn invalid_uses_of_owners_and_holds_are_rejected() {
     let lock = client.rw_lock("rw").owner(&owner);
     let _reads = lock.read().await.unwrap();
     assert!(is_rejected(&lock.write().await));
-    assert!(matches!(lock.try_write().await, Ok(None)));
+    assert!(matches!(lock.try_write().await.optional(), Ok(None)));
     let twice = MultiLock::of([client.mutex("a"), other.mutex("a")]);
     assert!(is_rejected(&twice.lock().await));
     let twice = MultiLock::of([client.mutex("a"), client.mutex("a").ttl(SECOND)]);

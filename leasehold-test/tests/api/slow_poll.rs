@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold::testing::{self, stats};
-use leasehold::{Client, Memory, RedLock, Wire};
+use leasehold::{Client, Memory, OptionalExtension, RedLock, Wire};
 use leasehold_test::{Backend, Kind, LONG, TTL, TaskSet, long_timeouts, step, waiters_parked};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -231,7 +231,12 @@ async fn overlapping_short_waits_do_not_postpone_the_poll() {
         let mutex = client.mutex("x");
         calls.spawn(async move {
             sleep(index * SECOND / 4).await;
-            mutex.try_lock_for(SECOND).await.unwrap().is_some()
+            mutex
+                .try_lock_for(SECOND)
+                .await
+                .optional()
+                .unwrap()
+                .is_some()
         });
     }
     sleep(SECOND / 10).await;

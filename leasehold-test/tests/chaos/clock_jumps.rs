@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use leasehold::Client;
+use leasehold::{Client, OptionalExtension};
 use leasehold_test::{
     Cluster, LONG, NO_SYNC_DELAY, PAST_TTL, Proxy, Server, TTL, eventually, long_timeouts, spawn,
     step,
@@ -44,7 +44,7 @@ async fn clock_jumps_preserve_the_counts_of_a_semaphore_and_a_latch() {
         assert_eq!(semaphore.available_permits().await.unwrap(), left);
         assert_eq!(latch.count().await.unwrap(), left.unsigned_abs());
     }
-    assert!(!semaphore.try_acquire().await.unwrap());
+    assert!(semaphore.try_acquire().await.optional().unwrap().is_none());
     semaphore.release_many(3).await.unwrap();
     assert_eq!(semaphore.available_permits().await.unwrap(), 3);
 
@@ -97,11 +97,26 @@ async fn a_backward_jump_delays_the_removal_of_a_dead_fair_waiter() {
     server.shift_clock(-JUMP).await;
     guard.release().await.unwrap();
     let mutex = rival.fair_mutex("x");
-    assert!(mutex.try_lock_for(TTL + PAST_TTL).await.unwrap().is_none());
+    assert!(
+        mutex
+            .try_lock_for(TTL + PAST_TTL)
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     // This stands for the time that the clock needs to catch up.
     server.shift_clock(JUMP).await;
     let _next = step("the next waiter", mutex.lock()).await.unwrap();
-    assert!(holder.fair_mutex("x").try_lock().await.unwrap().is_none());
+    assert!(
+        holder
+            .fair_mutex("x")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
 }
 
 #[tokio::test]
@@ -112,11 +127,18 @@ async fn a_backward_jump_delays_the_return_of_a_dead_holders_permit() {
     let _ = dead.acquire().await.unwrap().forget();
 
     server.shift_clock(-JUMP).await;
-    assert!(semaphore.try_acquire_for(PAST_TTL).await.unwrap().is_none());
+    assert!(
+        semaphore
+            .try_acquire_for(PAST_TTL)
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     // This stands for the time that the clock needs to catch up.
     server.shift_clock(JUMP).await;
-    let permit = semaphore.try_acquire().await.unwrap().unwrap();
-    assert!(semaphore.try_acquire().await.unwrap().is_none());
+    let permit = semaphore.try_acquire().await.unwrap();
+    assert!(semaphore.try_acquire().await.optional().unwrap().is_none());
     permit.release().await.unwrap();
     assert_eq!(semaphore.available_permits().await.unwrap(), 1);
 }
@@ -131,6 +153,7 @@ async fn has_two_holders_after(url: &str, change: impl Future<Output = ()>) -> b
     change.await;
     let second = step("the rival", rival.mutex("x").try_lock())
         .await
+        .optional()
         .unwrap();
     assert!(tokio::time::Instant::now() < expiry);
     second.is_some()

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::Duration;
 
-use leasehold::{Client, RedLock};
+use leasehold::{Client, OptionalExtension, RedLock};
 use leasehold_test::history::event::now;
 use leasehold_test::{HANG, Random, Server, eventually, soak, within};
 use rustix::process::{Pid, Signal, kill_process};
@@ -230,10 +230,10 @@ async fn clock_jumps_on_a_majority_break_redlock_exclusion() {
     for server in &servers[..MINORITY] {
         server.shift_clock(601).await;
     }
-    assert!(two.try_lock().await.unwrap().is_none());
+    assert!(two.try_lock().await.optional().unwrap().is_none());
     servers[MINORITY].shift_clock(601).await;
     // The previous attempt releases its partial grants in the background.
-    let other = two.try_lock_for(HANG).await.unwrap();
+    let other = two.try_lock_for(HANG).await.optional().unwrap();
     let other = other.expect("the key has expired on a majority");
     assert!(guard.is_held() && other.is_held());
 }

@@ -1,6 +1,6 @@
 //! Cluster features of Valkey 9: atomic slot migration, and databases.
 
-use leasehold::Client;
+use leasehold::{Client, OptionalExtension};
 use leasehold_test::{
     Cluster, LONG, Server, TTL, assert_outlasts_ttl, eventually, long_timeouts, spawn, step,
     waiters_parked,
@@ -78,6 +78,7 @@ async fn holders_and_waiters_survive_an_atomic_migration() {
             .mutex("{x}:renewed")
             .try_lock()
             .await
+            .optional()
             .unwrap()
             .is_none()
     );
@@ -118,9 +119,16 @@ async fn clients_follow_the_target_of_an_atomic_migration_that_its_source_has_mi
     let _guard = holder.mutex("x").fixed_lease(LONG).lock().await.unwrap();
 
     let new = connect_through(&cluster.servers[SOURCE]).await;
-    assert!(new.mutex("x").try_lock().await.unwrap().is_none());
+    assert!(
+        new.mutex("x")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     eventually("the running client uses the target", async || {
-        matches!(running.try_lock().await, Ok(None))
+        matches!(running.try_lock().await.optional(), Ok(None))
     })
     .await;
     // The source still serves the slot.
@@ -142,9 +150,33 @@ async fn each_database_of_a_valkey_cluster_has_its_own_locks() {
     // These names belong to different masters.
     for name in ["a", "b"] {
         let guard = holder.mutex(name).lock().await.unwrap();
-        assert!(rival.mutex(name).try_lock().await.unwrap().is_none());
-        assert!(other.mutex(name).try_lock().await.unwrap().is_some());
+        assert!(
+            rival
+                .mutex(name)
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
+        assert!(
+            other
+                .mutex(name)
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_some()
+        );
         guard.release().await.unwrap();
-        assert!(rival.mutex(name).try_lock().await.unwrap().is_some());
+        assert!(
+            rival
+                .mutex(name)
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_some()
+        );
     }
 }

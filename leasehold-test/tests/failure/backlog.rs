@@ -1,7 +1,7 @@
 //! More concurrent calls than the link can carry neither lose a lock nor leave one behind.
 
 use futures_util::future::{join_all, try_join_all};
-use leasehold::Client;
+use leasehold::{Client, OptionalExtension};
 use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{LONG, Proxy, Server, TTL, eventually, long_timeouts};
 
@@ -19,7 +19,14 @@ async fn renew_behind_a_backlog(renewal_thread: bool) {
     proxy.set_upstream(0);
     proxy.set_flow(Direction::Requests, Flow::Throttled(20_000));
     // The throttle makes this take about 10 s, which is longer than the lease.
-    let lock = async |n| client.mutex(&format!("m{n}")).ttl(LONG).try_lock().await;
+    let lock = async |n| {
+        client
+            .mutex(&format!("m{n}"))
+            .ttl(LONG)
+            .try_lock()
+            .await
+            .optional()
+    };
     let backlog = try_join_all((0..1_200).map(lock));
     backlog.await.unwrap();
     assert!(guard.lease().is_held());

@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, RwLock, mpsc};
 use std::time::Duration;
 
-use leasehold::{Client, ClientBuilder, Credentials, Error, LeaseState, MutexGuard};
+use leasehold::{
+    Client, ClientBuilder, Credentials, Error, LeaseState, MutexGuard, OptionalExtension,
+};
 use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{
     App, Backend, Cluster, Deployment, Group, Kind, LONG, Nemesis, Proxy, Random, Server, TTL,
@@ -115,7 +117,7 @@ async fn the_outcome_of_a_repeatable_run_needs_neither_the_runtime_nor_the_main_
     let (url, century) = (proxy.url(), Duration::from_secs(100 * 365 * 86_400));
     let claim = app.run(async move {
         let job = Client::connect(&url).await.unwrap().job("x", century);
-        job.ttl(TTL).attempts(2).try_start().await.unwrap().unwrap()
+        job.ttl(TTL).attempts(2).try_start().await.unwrap()
     });
     let (run, guard) = claim.await;
     leasehold::testing::set_outcome(run, leasehold::RunOutcome::Finished);
@@ -316,6 +318,7 @@ async fn a_subscriber_or_recorder_that_blocks_loses_no_local_lock() {
                     .mutex(guard.name())
                     .try_lock()
                     .await
+                    .optional()
                     .unwrap()
                     .is_none()
             );
@@ -332,11 +335,19 @@ async fn a_subscriber_or_recorder_that_blocks_loses_only_expired_locks_in_memory
         let rival = store.client().await;
         let [short, long] = hold_while_the_output_blocks(&app, &store).await;
         assert_eq!(short.lease().state(), LeaseState::Lost);
-        let next = rival.mutex("short").try_lock().await.unwrap().unwrap();
+        let next = rival.mutex("short").try_lock().await.unwrap();
         let released = app.run(short.release()).await;
         assert!(matches!(released, Err(Error::Lost(_))), "{released:?}");
         next.release().await.unwrap();
-        assert!(rival.mutex("long").try_lock().await.unwrap().is_none());
+        assert!(
+            rival
+                .mutex("long")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         app.run(long.release()).await.unwrap();
     })
     .await;
@@ -349,10 +360,26 @@ async fn a_pause_shorter_than_the_lease_loses_no_lock_in_memory() {
     // No task runs between the start and the end of this time.
     advance(LONG * 9 / 10).await;
     assert_ne!(guard.lease().state(), LeaseState::Lost);
-    assert!(rival.mutex("x").try_lock().await.unwrap().is_none());
+    assert!(
+        rival
+            .mutex("x")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     sleep(LONG * 2).await;
     assert_eq!(guard.lease().state(), LeaseState::Held);
-    assert!(rival.mutex("x").try_lock().await.unwrap().is_none());
+    assert!(
+        rival
+            .mutex("x")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     guard.release().await.unwrap();
 }
 

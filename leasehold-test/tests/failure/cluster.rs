@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Client, Error, LeaseState, Refusal};
+use leasehold::{Client, Error, LeaseState, OptionalExtension, Refusal};
 use leasehold_test::{
     Cluster, DURABLE, HANG, LONG, Port, Server, TaskSet, eventually, long_timeouts, spawn, step,
     within,
@@ -30,7 +30,14 @@ async fn locks_in_all_slots_exclude_and_wake_waiters() {
     for number in 0..40 {
         let name = format!("lock:{number}");
         guards.push(one.mutex(&name).ttl(LONG).lock().await.unwrap());
-        assert!(two.mutex(&name).try_lock().await.unwrap().is_none());
+        assert!(
+            two.mutex(&name)
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         let mutex = two.mutex(&name);
         waiting.spawn(async move { mutex.lock().await.unwrap() });
     }
@@ -87,7 +94,14 @@ async fn holds_and_waiters_survive_slot_migration() {
         let waiting = spawn(async move { mutex.lock().await.unwrap() });
         eventually("the waiter has subscribed", async || stats(&two).live == 1).await;
         cluster.move_slot("x", (from + round) % 3).await;
-        assert!(one.mutex("x").try_lock().await.unwrap().is_none());
+        assert!(
+            one.mutex("x")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         guard.release().await.unwrap();
         let released = Instant::now();
         let next = step("the waiter", waiting).await.unwrap();
@@ -112,7 +126,14 @@ async fn a_redirected_waiter_sees_a_release_during_slot_migration() {
         eventually("the waiter has subscribed", async || stats(&two).live == 1).await;
         cluster.begin_migration("x", from, to).await;
         // This request is redirected, so the client learns that it subscribed on the wrong node.
-        assert!(two.mutex("x").try_lock().await.unwrap().is_none());
+        assert!(
+            two.mutex("x")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         guard.release().await.unwrap();
         let released = Instant::now();
         let next = step("the waiter", waiting).await.unwrap();
@@ -164,7 +185,13 @@ async fn waiters_are_woken_after_their_master_restarts() {
         for number in 0..NAMES {
             let mutex = two.mutex(&name(number));
             let wait = Duration::from_millis(500);
-            waits.spawn(async move { mutex.try_lock_for(wait).await.map(|got| got.is_some()) });
+            waits.spawn(async move {
+                mutex
+                    .try_lock_for(wait)
+                    .await
+                    .optional()
+                    .map(|got| got.is_some())
+            });
         }
         let results = step("the waiters", waits.join_all()).await;
         assert!(
@@ -201,7 +228,7 @@ async fn a_scheme_that_does_not_match_cluster_mode_is_a_config_error() {
     let client = connect(&cluster.servers[0].url()).await;
     let mut refused = 0;
     for name in ["a", "b", "c", "d", "e", "f"] {
-        match client.mutex(name).try_lock().await {
+        match client.mutex(name).try_lock().await.optional() {
             Ok(guard) => drop(guard),
             Err(Error::Config(invalid)) => {
                 let message = invalid.to_string();
@@ -321,7 +348,7 @@ async fn an_unresponsive_master_blocks_only_its_own_slots() {
         .unwrap();
     let mutex = client.mutex("x");
     let wait = Duration::from_secs(1);
-    let blocked = spawn(async move { mutex.try_lock_for(wait).await });
+    let blocked = spawn(async move { mutex.try_lock_for(wait).await.optional() });
     for name in ["b", "c"] {
         assert_ne!(cluster.master_of(name, Some(paused)).await, paused);
         let guard = step("the lock", client.mutex(name).lock()).await.unwrap();
@@ -432,11 +459,11 @@ async fn the_address_map_overrides_announced_addresses() {
     let real_address = format!("127.0.0.1:{}", server.port());
     let unmapped = long_timeouts().call_timeout(Duration::from_millis(500));
     let unmapped = unmapped.connect(&url).await.unwrap();
-    let error = unmapped.mutex("x").try_lock().await.unwrap_err();
+    let error = unmapped.mutex("x").try_lock().await.optional().unwrap_err();
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
     let mapped = long_timeouts().map_addresses([(&format!("127.0.0.99:{port}"), &real_address)]);
     let client = mapped.connect(&url).await.unwrap();
-    let guard = client.mutex("x").try_lock().await.unwrap().unwrap();
+    let guard = client.mutex("x").try_lock().await.unwrap();
     guard.release().await.unwrap();
     let error = long_timeouts()
         .map_addresses([("a", "b:c")])
@@ -478,7 +505,15 @@ async fn a_redirect_to_an_unknown_endpoint_is_followed() {
     let guard = client.mutex("x").ttl(LONG).lock().await.unwrap();
     let from = cluster.master_of("x", None).await;
     cluster.move_slot("x", (from + 1) % 3).await;
-    assert!(client.mutex("x").try_lock().await.unwrap().is_none());
+    assert!(
+        client
+            .mutex("x")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     guard.release().await.unwrap();
 }
 

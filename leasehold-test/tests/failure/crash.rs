@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, PermitSemaphore};
+use leasehold::{Client, OptionalExtension, PermitSemaphore};
 use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::{
     Backend, HolderProcess, Kind, LONG, Proxy, Random, Server, eventually, isolated_async,
@@ -182,7 +182,12 @@ async fn a_paused_holder_keeps_its_local_lock() {
     paused.pause();
     let client = store.client().await;
     let wait = Duration::from_secs(3);
-    let taken = client.mutex("m").try_lock_for(wait).await.unwrap();
+    let taken = client
+        .mutex("m")
+        .try_lock_for(wait)
+        .await
+        .optional()
+        .unwrap();
     assert!(taken.is_none());
     let status = client.mutex("m").status().await.unwrap().unwrap();
     assert_eq!(status.holders[0].hold.as_str(), hold);
@@ -286,7 +291,7 @@ async fn a_killed_holders_permit_is_reclaimed() {
         let options = ["--permit", "--ttl", ttl];
         let mut first = HolderProcess::spawn(HOLDER_BIN, &url, "s", &options);
         first.held().await;
-        assert!(semaphore.try_acquire().await.unwrap().is_none());
+        assert!(semaphore.try_acquire().await.optional().unwrap().is_none());
         let mut second = HolderProcess::spawn(HOLDER_BIN, &url, "s", &options);
         waiter_subscribed(&store).await;
         if let Backend::Redis(server) = &store {
@@ -313,7 +318,14 @@ async fn a_paused_holder_keeps_its_local_permit() {
     paused.held().await;
     paused.pause();
     let wait = Duration::from_secs(3);
-    assert!(semaphore.try_acquire_for(wait).await.unwrap().is_none());
+    assert!(
+        semaphore
+            .try_acquire_for(wait)
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     paused.resume();
     paused.kill().await;
     semaphore.acquire().await.unwrap().release().await.unwrap();
@@ -354,7 +366,7 @@ async fn the_permit_limit_holds_while_holders_are_killed() {
         // No permit was leaked or duplicated.
         let all = u16::try_from(PERMITS).unwrap();
         let last = step("the permits", semaphore.acquire_many(all)).await;
-        assert!(semaphore.try_acquire().await.unwrap().is_none());
+        assert!(semaphore.try_acquire().await.optional().unwrap().is_none());
         last.unwrap().release().await.unwrap();
         assert_eq!(semaphore.permits().await.unwrap(), 2);
     }
@@ -370,7 +382,15 @@ async fn a_writer_acquires_after_a_reader_or_writer_is_killed() {
             let mut first = HolderProcess::spawn(HOLDER_BIN, &url, "m", &["--ttl", ttl, mode]);
             first.held().await;
             let client = store.client().await;
-            assert!(client.rw_lock("m").try_write().await.unwrap().is_none());
+            assert!(
+                client
+                    .rw_lock("m")
+                    .try_write()
+                    .await
+                    .optional()
+                    .unwrap()
+                    .is_none()
+            );
             let mut second =
                 HolderProcess::spawn(HOLDER_BIN, &url, "m", &["--ttl", ttl, "--write"]);
             waiter_subscribed(&store).await;
@@ -404,7 +424,7 @@ async fn other_readers_do_not_extend_a_dead_readers_lease() {
         }
         // The last live reader's release frees the lock, although the dead reader never released.
         live_reader.release().await.unwrap();
-        let writer = lock.try_write().await.unwrap();
+        let writer = lock.try_write().await.optional().unwrap();
         writer
             .expect("no live reader remains")
             .release()

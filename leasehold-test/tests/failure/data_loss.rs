@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, MutexGuard};
+use leasehold::{Client, MutexGuard, OptionalExtension};
 use leasehold_test::{Cluster, Server, eventually, within};
 
 const EVICTING: [&str; 4] = ["--maxmemory", "1gb", "--maxmemory-policy", "volatile-ttl"];
@@ -28,7 +28,12 @@ async fn lose_lock(loss: Loss, parameters: &str) -> (Server, MutexGuard) {
     let mut server = Server::start_unused(args).await;
     let client = Client::connect(&(server.url() + parameters)).await.unwrap();
     // A fresh server pauses its first lock, which a call that does not wait outlasts.
-    let first = client.mutex("lock:first").try_lock().await.unwrap();
+    let first = client
+        .mutex("lock:first")
+        .try_lock()
+        .await
+        .optional()
+        .unwrap();
     first.unwrap().release().await.unwrap();
     if matches!(loss, Loss::RestartFromSnapshot) {
         server.query::<()>(&["SAVE"]).await;
@@ -62,15 +67,39 @@ async fn assert_restored_only_by_default(loss: Loss) {
             })
             .await;
         }
-        assert!(rival.mutex("lock:x").try_lock().await.unwrap().is_none());
+        assert!(
+            rival
+                .mutex("lock:x")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         let _other = rival.mutex("lock:y").lock().await.unwrap();
-        assert!(rival.mutex("lock:x").try_lock().await.unwrap().is_none());
+        assert!(
+            rival
+                .mutex("lock:x")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         guard.release().await.unwrap();
 
         let off = "?failover_grace=off";
         let (server, _guard) = lose_lock(loss, off).await;
         let rival = Client::connect(&(server.url() + off)).await.unwrap();
-        assert!(rival.mutex("lock:x").try_lock().await.unwrap().is_some());
+        assert!(
+            rival
+                .mutex("lock:x")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_some()
+        );
     })
     .await;
 }
@@ -178,7 +207,15 @@ async fn a_lock_that_has_migrated_survives_a_flush_of_its_new_master() {
     .await;
     target.query::<()>(&["FLUSHALL"]).await;
     let rival = Client::connect(&cluster.url()).await.unwrap();
-    assert!(rival.mutex(&name).try_lock().await.unwrap().is_none());
+    assert!(
+        rival
+            .mutex(&name)
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     guard.release().await.unwrap();
 }
 
@@ -198,7 +235,15 @@ async fn a_roster_that_migrates_does_not_make_its_new_master_wait_for_absent_cli
 
     let client = Client::connect(&cluster.url()).await.unwrap();
     let free = format!("{{{}}}:free", name_on(&cluster, target).await);
-    assert!(client.mutex(&free).try_lock().await.unwrap().is_some());
+    assert!(
+        client
+            .mutex(&free)
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
     let hold = guards[1].hold_id().to_string();
     let has_entry = ["HEXISTS", FIRST_ROSTER, hold.split_once(':').unwrap().0];
     eventually("the target's clients share one roster", async || {

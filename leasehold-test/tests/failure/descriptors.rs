@@ -1,6 +1,6 @@
 //! A Redis client in a process that can open no file descriptor.
 
-use leasehold::{Client, Error, LeaseState};
+use leasehold::{Client, Error, LeaseState, OptionalExtension};
 use leasehold_test::server::query;
 use leasehold_test::{LONG, Server, TTL, assert_outlasts_ttl, eventually, isolated_async};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -24,11 +24,11 @@ async fn a_redis_lock_stays_exclusive_without_file_descriptors() {
         let refused = Client::connect(&url).await.unwrap_err();
         assert!(matches!(refused, Error::Unavailable { .. }), "{refused:?}");
         assert_outlasts_ttl(&guard.lease()).await;
-        assert!(rival.try_lock().await.unwrap().is_none());
+        assert!(rival.try_lock().await.optional().unwrap().is_none());
 
         // The holder cannot reconnect, so its lease expires.
         query::<u64>(&mut operator, &["CLIENT", "KILL", "USER", "holder"]).await;
-        let is_acquired = async || rival.try_lock().await.unwrap().is_some();
+        let is_acquired = async || rival.try_lock().await.optional().unwrap().is_some();
         eventually("the rival acquires the lock", is_acquired).await;
         assert_eq!(guard.lease().state(), LeaseState::Lost);
 

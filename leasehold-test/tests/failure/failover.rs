@@ -1,6 +1,6 @@
 //! An address that suddenly resolves to a different server.
 
-use leasehold::LeaseState;
+use leasehold::{LeaseState, OptionalExtension};
 use leasehold_test::{HANG, LONG, NO_SYNC_DELAY, Proxy, Server, eventually, spawn, step};
 use tokio::time::timeout;
 
@@ -59,8 +59,16 @@ async fn failover_to_a_stale_replica_breaks_exclusion_without_the_protection() {
     let lost = before.mutex("lost").lock().await.unwrap();
     master.kill();
     let after = connect(&(replica.url() + "?failover_grace=off")).await;
-    assert!(after.mutex("known").try_lock().await.unwrap().is_none());
-    let second = after.mutex("lost").try_lock().await.unwrap();
+    assert!(
+        after
+            .mutex("known")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
+    let second = after.mutex("lost").try_lock().await.optional().unwrap();
     let second = second.expect("the hold was not replicated");
     for guard in [&known, &lost, &second] {
         assert!(!guard.lease().remaining().is_zero());

@@ -1,6 +1,6 @@
 //! A server that has reached `maxmemory` and evicts nothing.
 
-use leasehold::{Error, Refusal};
+use leasehold::{Error, OptionalExtension, Refusal};
 use leasehold_test::Server;
 
 use crate::support::connect;
@@ -12,7 +12,7 @@ async fn a_full_server_rejects_a_mutex_but_creates_multi_locks_and_counts() {
     server
         .query::<()>(&["CONFIG", "SET", "maxmemory", "1"])
         .await;
-    let refused = client.mutex("mutex").try_lock().await;
+    let refused = client.mutex("mutex").try_lock().await.optional();
     let is_full = matches!(refused, Err(Error::Refused(Refusal::OutOfMemory(_))));
     assert!(is_full, "{refused:?}");
 

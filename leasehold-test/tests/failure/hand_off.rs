@@ -160,7 +160,7 @@ async fn a_release_is_sent_although_neither_it_nor_the_next_waiter_is_polled() {
         })
         .await;
         release.await.unwrap();
-        guard = mutex.try_lock().await.unwrap().unwrap();
+        guard = mutex.try_lock().await.unwrap();
     }
     assert_eq!(server.calls("publish").await, 20);
 }

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use futures_util::future::join_all;
-use leasehold::{Client, Error, Wire};
+use leasehold::{Client, Error, OptionalExtension, Wire};
 use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::{Proxy, Server, WAIT, step};
 
@@ -70,7 +70,7 @@ async fn the_calls_around_a_request_that_is_too_large_succeed() {
         let mut results = step("the calls", calls).await;
         assert_too_large(results.remove(1));
         for result in results {
-            result.unwrap().unwrap().release().await.unwrap();
+            result.unwrap().release().await.unwrap();
         }
         assert_nothing_is_left(client, &server).await;
     }
@@ -102,6 +102,11 @@ async fn another_unknown_error_before_the_end_of_a_connection_is_an_outage() {
     proxy.reject(Trigger::script("mutex_acquire"), "ERR shutting down");
     let probe = Trigger::command("DEL");
     let closed = proxy.inject(probe, Point::BeforeExecution, Action::Disconnect);
-    let guard = client.mutex("a").try_lock_for(WAIT * 100).await.unwrap();
+    let guard = client
+        .mutex("a")
+        .try_lock_for(WAIT * 100)
+        .await
+        .optional()
+        .unwrap();
     assert!(guard.is_some() && closed.has_fired());
 }

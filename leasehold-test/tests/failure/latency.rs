@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::Client;
+use leasehold::{Client, OptionalExtension};
 use leasehold_test::proxy::{Direction, Flow, Proxy};
 use leasehold_test::{Server, TaskSet, eventually, step, within};
 use tokio::sync::watch;
@@ -95,7 +95,7 @@ async fn a_retry_just_before_the_deadline_reports_busy() {
         held.release().await.unwrap();
         released
     });
-    match result {
+    match result.optional() {
         Ok(guard) => assert!(guard.is_none()),
         // The client may report a timeout only after 250 ms without a reply.
         Err(error) => assert!(released.elapsed() >= ms(250), "{error:?}"),
@@ -112,7 +112,7 @@ async fn every_waiter_that_times_out_reports_busy() {
     // The deadlines are less than a round trip apart.
     for number in 0..100 {
         let mutex = client.mutex("m");
-        waiters.spawn(async move { mutex.try_lock_for(ms(3_000 + 8 * number)).await });
+        waiters.spawn(async move { mutex.try_lock_for(ms(3_000 + 8 * number)).await.optional() });
     }
     for result in step("the waiters", waiters.join_all()).await {
         assert!(result.unwrap().is_none());
@@ -167,5 +167,11 @@ async fn the_rollback_of_a_write_lease_shorter_than_the_round_trip_ends() {
     let result = timeout(ms(20), short.write()).await;
     assert!(!matches!(result, Ok(Ok(_))));
     // This waits for the rollback before it reports a busy lock.
-    assert!(step("try_write", lock.try_write()).await.unwrap().is_none());
+    assert!(
+        step("try_write", lock.try_write())
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
 }

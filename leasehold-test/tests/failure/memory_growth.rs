@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use leasehold::Mutex;
 use leasehold::testing::stats;
+use leasehold::{Mutex, OptionalExtension};
 use leasehold_test::{Server, TaskSet, eventually, isolated_async};
 use tokio::time::timeout;
 
@@ -29,7 +29,10 @@ fn resident_kb() -> usize {
 async fn use_once(mutex: Mutex, scenario: usize) {
     match scenario {
         0 => mutex.lock().await.unwrap().release().await.unwrap(),
-        1 => assert!(!matches!(mutex.try_lock_for(SHORT_WAIT).await, Ok(Some(_)))),
+        1 => assert!(!matches!(
+            mutex.try_lock_for(SHORT_WAIT).await.optional(),
+            Ok(Some(_))
+        )),
         _ => assert!(timeout(SHORT_WAIT, mutex.lock()).await.is_err()),
     }
 }

@@ -3,7 +3,7 @@
 //! On these single-threaded runtimes, the calls of one `join_all` form one batch.
 
 use futures_util::future::join_all;
-use leasehold::{Client, Error, MutexGuard, Refusal, Result, Wire};
+use leasehold::{Client, Error, MutexGuard, OptionalExtension, Refusal, Result, Wire};
 use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::{Cluster, LONG, NO_SYNC_DELAY, Proxy, Server, WAIT, long_timeouts};
 
@@ -24,7 +24,7 @@ pub(super) async fn connect(url: &str) -> Client {
 }
 
 async fn try_all<const N: usize>(client: &Client, names: [&str; N], wire: Wire) -> [Tried; N] {
-    let calls = names.map(async |name| client.mutex(name).wire(wire).try_lock().await);
+    let calls = names.map(async |name| client.mutex(name).wire(wire).try_lock().await.optional());
     join_all(calls).await.try_into().unwrap()
 }
 
@@ -100,7 +100,15 @@ async fn try_all_fenced<const N: usize>(
     names: [&str; N],
     wire: Wire,
 ) -> [Tried; N] {
-    let calls = names.map(async |name| client.mutex(name).wire(wire).fenced().try_lock().await);
+    let calls = names.map(async |name| {
+        client
+            .mutex(name)
+            .wire(wire)
+            .fenced()
+            .try_lock()
+            .await
+            .optional()
+    });
     join_all(calls).await.try_into().unwrap()
 }
 
@@ -266,7 +274,7 @@ async fn no_rejection_lets_an_acquire_pass_the_release_of_a_dropped_guard() {
     proxy.reject(merged(), "CROSSSLOT no");
     drop(guards);
     let fenced = client.mutex("x1").wire(Wire::Plain).fenced();
-    assert!(fenced.try_lock().await.unwrap().is_some());
+    assert!(fenced.try_lock().await.optional().unwrap().is_some());
 }
 
 #[tokio::test]
@@ -278,9 +286,9 @@ async fn a_lock_is_not_busy_because_the_script_of_its_release_was_flushed() {
     let reader = lock.read().await.unwrap();
     server.query::<()>(&["SCRIPT", "FLUSH"]).await;
     // Loads the script of the acquire again, but not that of the release.
-    assert!(lock.try_write().await.unwrap().is_none());
+    assert!(lock.try_write().await.optional().unwrap().is_none());
     drop(reader);
-    assert!(lock.try_write().await.unwrap().is_some());
+    assert!(lock.try_write().await.optional().unwrap().is_some());
 }
 
 #[tokio::test]
@@ -346,6 +354,7 @@ async fn no_caller_gets_its_lock_before_a_replica_has_it() {
     let _guards = lock_all(&client, NAMES, Wire::Redisson).await;
     assert_eq!(locks(&replica).await, 3);
     replica.pause();
-    let calls = ["y1", "y2"].map(async |name| client.mutex(name).try_lock_for(WAIT).await);
+    let calls =
+        ["y1", "y2"].map(async |name| client.mutex(name).try_lock_for(WAIT).await.optional());
     assert!(join_all(calls).await.iter().all(Result::is_err));
 }

@@ -3,7 +3,7 @@
 //! On these single-threaded runtimes, the calls of one `join_all` form one batch.
 
 use futures_util::future::join_all;
-use leasehold::{Client, Error, ReadGuard, Refusal, Result};
+use leasehold::{Client, Error, OptionalExtension, ReadGuard, Refusal, Result};
 use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::{LONG, Proxy, Server, eventually, spawn};
 
@@ -16,7 +16,14 @@ fn script_with(keys: &'static str) -> Trigger {
 
 /// Tries to add one reader for each TTL, which is a multiple of [`LONG`].
 async fn try_all(client: &Client, ttls: &[u32]) -> Vec<Result<Option<ReadGuard>>> {
-    let read = async |ttl: &u32| client.rw_lock("x").ttl(LONG * *ttl).try_read().await;
+    let read = async |ttl: &u32| {
+        client
+            .rw_lock("x")
+            .ttl(LONG * *ttl)
+            .try_read()
+            .await
+            .optional()
+    };
     join_all(ttls.iter().map(read)).await
 }
 

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Client, Member, MultiLock, Mutex, MutexGuard};
+use leasehold::{Client, Member, MultiLock, Mutex, MutexGuard, OptionalExtension};
 use leasehold_test::holder::mixed;
 use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::{
@@ -157,7 +157,7 @@ async fn redisson_acquire(locks: &[Mutex], timeouts: &mut u32) -> Vec<MutexGuard
         let (started, mut held) = (Instant::now(), vec![]);
         for mutex in locks {
             let left = limit.saturating_sub(started.elapsed());
-            match mutex.try_lock_for(left).await.unwrap() {
+            match mutex.try_lock_for(left).await.optional().unwrap() {
                 Some(guard) => held.push(guard),
                 None => break,
             }
@@ -239,7 +239,7 @@ async fn acquire_with_fault(point: Point, then: Action, awaited: bool) {
     fault.fired().await;
     if awaited {
         let guard = within(&case, acquiring).await.unwrap().unwrap();
-        let other = two.multi_lock(NAMES).try_lock().await;
+        let other = two.multi_lock(NAMES).try_lock().await.optional();
         assert!(other.unwrap().is_none(), "{case}");
         guard.release().await.unwrap();
     } else {
@@ -289,7 +289,12 @@ async fn a_duplicate_acquire_that_arrives_after_the_release_leaks_no_lock() {
     guard.release().await.unwrap();
     fault.resume();
     sleep(Duration::from_millis(100)).await;
-    let next = two.multi_lock(NAMES).try_lock_for(HANG).await.unwrap();
+    let next = two
+        .multi_lock(NAMES)
+        .try_lock_for(HANG)
+        .await
+        .optional()
+        .unwrap();
     next.expect("the members are free").release().await.unwrap();
     assert_no_leaks(&server, &one).await;
 }
@@ -355,9 +360,9 @@ async fn an_unresponsive_server_does_not_leak_locks_on_other_servers() {
     assert!(guard.release().await.unwrap_err().is_retryable());
     assert!(here.keys().await.iter().all(|key| key.len() > 1));
     // A failed acquire must not keep the members on the healthy server either.
-    assert!(locks.try_lock().await.is_err());
+    assert!(locks.try_lock().await.optional().is_err());
     let wait = Duration::from_millis(300);
-    assert!(locks.try_lock_for(wait).await.is_err());
+    assert!(locks.try_lock_for(wait).await.optional().is_err());
     eventually("the members are free", async || {
         near.list("*").await.unwrap().is_empty()
     })
@@ -402,7 +407,7 @@ async fn members_of_a_forgotten_guard_can_be_adopted_individually() {
         let guard = two.mutex(&hold.name).adopt(hold.hold).await.unwrap();
         guard.release().await.unwrap();
     }
-    let next = two.multi_lock(NAMES).try_lock().await.unwrap();
+    let next = two.multi_lock(NAMES).try_lock().await.optional().unwrap();
     next.expect("all members are free").release().await.unwrap();
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use leasehold::testing::stats;
-use leasehold::{Client, Lease};
+use leasehold::{Client, Lease, OptionalExtension};
 use leasehold_test::proxy::{Action, Direction, Flow, Point, Trigger};
 use leasehold_test::{Group, LONG, Proxy, Server, TTL, assert_outlasts_ttl, eventually, step};
 
@@ -24,7 +24,15 @@ async fn split(pair: &Group) {
 async fn assert_renewed_on(server: &Server, lease: &Lease) {
     assert_outlasts_ttl(lease).await;
     let rival = Client::connect(&server.url()).await.unwrap();
-    assert!(rival.mutex("x").try_lock().await.unwrap().is_none());
+    assert!(
+        rival
+            .mutex("x")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
 }
 
 #[tokio::test]
@@ -182,7 +190,7 @@ async fn the_write_hold_of_an_upgrade_is_released_after_an_outage_longer_than_it
     let client = Client::builder().ttl(TTL).connect(&proxy.url()).await;
     let client = client.unwrap();
     let reader = client.rw_lock("x").read().await.unwrap();
-    let writer = reader.try_upgrade().await.unwrap().unwrap();
+    let writer = reader.try_upgrade().await.unwrap();
     assert_outlasts_ttl(&writer.lease()).await;
     proxy.set_upstream(0);
     proxy.disconnect(0);

@@ -1,6 +1,6 @@
 //! What the client concludes from a refusal, and what it does afterwards.
 
-use leasehold::Error;
+use leasehold::{Error, OptionalExtension};
 use leasehold_test::proxy::Trigger;
 use leasehold_test::{Port, Proxy, Server, WAIT, step};
 
@@ -14,7 +14,7 @@ async fn an_unknown_error_is_transient_only_while_it_affects_every_write() {
     let refuse = |command| proxy.reject(Trigger::command(command).repeating(), "ERR not today");
     refuse("EVALSHA");
     refuse("DEL");
-    let error = mutex.try_lock_for(WAIT).await.unwrap_err();
+    let error = mutex.try_lock_for(WAIT).await.optional().unwrap_err();
     assert!(error.is_retryable(), "{error:?}");
     proxy.clear_faults();
     refuse("EVALSHA");
@@ -57,7 +57,7 @@ async fn an_upgrade_does_not_reuse_the_hold_id_of_a_refused_writer() {
     proxy.reject(Trigger::matching(is_writer).repeating(), "NOREPLICAS none");
     let upgrade = async {
         let request = refused.recv().await.unwrap();
-        let writer = reader.try_upgrade().await.unwrap().unwrap();
+        let writer = reader.try_upgrade().await.unwrap();
         assert!(!request.contains(&writer.hold_id().to_string()));
     };
     let preferred = lock.prefer_writers();

@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use leasehold::testing::deadline;
-use leasehold::{Client, Lease, Wire};
+use leasehold::{Client, Lease, OptionalExtension, Wire};
 use leasehold_test::proxy::Trigger;
 use leasehold_test::{Cluster, Proxy, Server, TTL, eventually, step};
 
@@ -86,7 +86,7 @@ async fn a_multi_lock_survives_any_wording_of_the_refusal() {
             client.multi_lock(["left", "right"]),
             leasehold::MultiLock::of(members),
         ] {
-            let guard = step(refusal, lock.try_lock()).await.unwrap().unwrap();
+            let guard = step(refusal, lock.try_lock()).await.unwrap();
             assert_eq!(server.query::<u64>(&["EXISTS", "left", "right"]).await, 2);
             guard.release().await.unwrap();
         }
@@ -120,6 +120,7 @@ async fn locks_in_a_half_migrated_slot_are_renewed_and_acquired() {
     assert!(
         step("the acquire", lock.try_lock())
             .await
+            .optional()
             .unwrap()
             .is_some()
     );

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use leasehold::testing::deadline;
-use leasehold::{Client, ClientBuilder, Error, LeaseState, MutexGuard, Result, Wire};
+use leasehold::{
+    Client, ClientBuilder, Error, LeaseState, MutexGuard, OptionalExtension, Result, Wire,
+};
 use leasehold_test::{
     Cluster, Group, HANG, LONG, NO_SYNC_DELAY, Server, TaskSet, eventually, long_timeouts, step,
     within,
@@ -42,12 +44,20 @@ async fn an_under_replicated_acquire_fails_and_is_rolled_back() {
     let client = short_calls(1).connect(&master.url()).await.unwrap();
     let other = connect(&master.url()).await;
     replicas[0].pause();
-    let error = client.mutex("x").try_lock().await.unwrap_err();
+    let error = client.mutex("x").try_lock().await.optional().unwrap_err();
     assert!(
         is_under_replicated(&error) && error.is_retryable(),
         "{error:?}"
     );
-    let free = async || other.mutex("x").try_lock().await.unwrap().is_some();
+    let free = async || {
+        other
+            .mutex("x")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    };
     eventually("another client acquires the lock", free).await;
     replicas[0].resume();
     let guard = within("the lock", client.mutex("x").lock()).await.unwrap();
@@ -59,25 +69,25 @@ async fn an_under_replicated_acquire_fails_and_is_rolled_back() {
 async fn acquire(client: &Client, kind: &str) -> Result<()> {
     let name = kind;
     let _hold = match kind {
-        "mutex" => client.mutex(name).try_lock().await?.unwrap().forget(),
+        "mutex" => client.mutex(name).try_lock().await?.forget(),
         "plain" => {
             let mutex = client.mutex(name).wire(Wire::Plain);
-            mutex.try_lock().await?.unwrap().forget()
+            mutex.try_lock().await?.forget()
         }
-        "fair" => client.fair_mutex(name).try_lock().await?.unwrap().forget(),
-        "read" => client.rw_lock(name).try_read().await?.unwrap().forget(),
-        "write" => client.rw_lock(name).try_write().await?.unwrap().forget(),
+        "fair" => client.fair_mutex(name).try_lock().await?.forget(),
+        "read" => client.rw_lock(name).try_read().await?.forget(),
+        "write" => client.rw_lock(name).try_write().await?.forget(),
         "multi" => {
             let lock = client.multi_lock(["{a}1", "{a}2"]);
-            drop(lock.try_lock().await?.unwrap());
+            drop(lock.try_lock().await?);
             return Ok(());
         }
         "permit" => {
             let semaphore = client.permit_semaphore(name);
-            semaphore.try_acquire().await?.unwrap().forget()
+            semaphore.try_acquire().await?.forget()
         }
         _ => {
-            assert!(client.semaphore(name).try_acquire().await?);
+            client.semaphore(name).try_acquire().await?;
             return Ok(());
         }
     };
@@ -191,7 +201,7 @@ async fn a_slow_replica_does_not_block_if_enough_others_acknowledge() {
         .call_timeout(5 * SECOND);
     // The first `WAIT` ends within the call, so the error has its count.
     let both = both.connect(&master.url()).await.unwrap();
-    let error = both.mutex("x").try_lock().await.unwrap_err();
+    let error = both.mutex("x").try_lock().await.optional().unwrap_err();
     assert!(
         is_under_replicated(&error) && error.to_string().contains("only 1 of 2"),
         "{error}"
@@ -233,7 +243,7 @@ async fn failover_to_a_replica_that_did_not_acknowledge_loses_the_hold() {
     master.query::<u64>(&disconnect).await;
     master.wait_for_replicas(1).await;
     let both = short_calls(2).connect(&master.url()).await.unwrap();
-    let error = both.mutex("y").try_lock().await.unwrap_err();
+    let error = both.mutex("y").try_lock().await.optional().unwrap_err();
     assert!(is_under_replicated(&error), "{error:?}");
     // Connecting waits for the paused host for a third of this timeout.
     let one = short_calls(1).connect_timeout(6 * SECOND);
@@ -246,7 +256,14 @@ async fn failover_to_a_replica_that_did_not_acknowledge_loses_the_hold() {
     let loss = timeout(HANG, guard.lost()).await;
     assert!(loss.is_ok(), "the loss was not reported");
     let next = connect(&url).await;
-    assert!(next.mutex("x").try_lock().await.unwrap().is_some());
+    assert!(
+        next.mutex("x")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
 }
 
 fn name(number: usize) -> String {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, join3};
 use futures_util::{FutureExt, TryFutureExt};
-use leasehold::{Client, ClientBuilder, Error, HoldId, Result, Wire};
+use leasehold::{Client, ClientBuilder, Error, HoldId, OptionalExtension, Result, Wire};
 use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::{
     Cluster, Group, LONG, NO_SYNC_DELAY, Proxy, Server, WAIT, eventually, long_timeouts, spawn,
@@ -130,7 +130,7 @@ async fn an_acquire_retried_on_a_new_connection_waits_for_replicas() {
     pair.replica.pause();
     let acquire = Trigger::script("semaphore_acquire");
     let fault = proxy.inject(acquire, Point::AfterExecution, Action::Disconnect);
-    let result = client.semaphore("s").try_acquire().await;
+    let result = client.semaphore("s").try_acquire().await.optional();
     fault.fired().await;
     assert!(
         result.as_ref().is_err_and(Error::is_retryable),
@@ -274,7 +274,7 @@ async fn a_replica_500_ms_away_works_with_default_settings() {
     latency.send_replace(Duration::from_millis(500));
     let (a, b) = (client.mutex("a"), client.mutex("b"));
     let (a, b, extended) = join3(a.try_lock(), b.try_lock(), held.extend(LONG)).await;
-    let _guards = [a, b].map(|guard| guard.unwrap().unwrap());
+    let _guards = [a, b].map(|guard| guard.unwrap());
     extended.unwrap();
     assert_eq!(replica.keys().await, ["a", "b", "held"]);
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error, LeaseState, Refusal};
+use leasehold::{Client, Error, LeaseState, OptionalExtension, Refusal};
 use leasehold_test::{
     Group, LONG, NO_SYNC_DELAY, Port, Proxy, Server, eventually, long_timeouts, spawn, step,
 };
@@ -144,7 +144,7 @@ async fn an_ordinary_server_in_place_of_a_sentinel_is_an_outage_for_a_running_cl
     let before = group.master().await;
     group.servers[before].kill();
     group.wait_for_failover(before).await;
-    let error = client.mutex("x").try_lock().await.unwrap_err();
+    let error = client.mutex("x").try_lock().await.optional().unwrap_err();
     assert!(error.is_retryable(), "{error:?}");
 
     proxy.set_upstream(group.sentinels[0].port());

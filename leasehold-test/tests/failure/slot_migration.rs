@@ -1,6 +1,6 @@
 //! Key-by-key migrations that are aborted, or that happen during a scan.
 
-use leasehold::Error;
+use leasehold::{Error, OptionalExtension};
 use leasehold_test::{Cluster, LONG, spawn, step, waiters_parked};
 
 use crate::support::connect;
@@ -32,7 +32,15 @@ async fn an_aborted_migration_keeps_a_lock_that_has_not_moved() {
     abort_migration(&cluster).await;
 
     guard.extend(LONG * 2).await.unwrap();
-    assert!(rival.mutex("x").try_lock().await.unwrap().is_none());
+    assert!(
+        rival
+            .mutex("x")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     assert!(!waiter.is_finished());
     guard.release().await.unwrap();
     let _next = step("the waiter", waiter).await.unwrap().unwrap();
@@ -54,7 +62,7 @@ async fn an_aborted_migration_loses_the_locks_on_its_target() {
     abort_migration(&cluster).await;
 
     for guard in [moved, created] {
-        let second = rival.mutex(guard.name()).try_lock().await.unwrap().unwrap();
+        let second = rival.mutex(guard.name()).try_lock().await.unwrap();
         assert!(guard.is_held());
         let released = guard.release().await;
         assert!(matches!(released, Err(Error::Lost(_))), "{released:?}");

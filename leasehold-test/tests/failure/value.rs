@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use leasehold::{Error, ValueMutex};
+use leasehold::{Error, OptionalExtension, ValueMutex};
 use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::{
     HANG, LONG, NO_SYNC_DELAY, Proxy, Server, WAIT, long_timeouts, scripts, spawn,
@@ -200,7 +200,7 @@ async fn late_copies_of_retried_requests_restore_no_earlier_value() {
     let proxy = Proxy::start(server.port()).await;
     let (first, next) = (connect(&proxy.url()).await, connect(&server.url()).await);
     let late_acquire = withhold(&proxy, "value_acquire");
-    let mut guard = first.try_lock().await.unwrap().unwrap();
+    let mut guard = first.try_lock().await.unwrap();
     let late_store = withhold(&proxy, "value_write");
     guard.store(1).await.unwrap();
     next.store_as(guard.hold_id(), 2).await.unwrap();
@@ -224,7 +224,7 @@ async fn a_commit_after_close_releases_the_lock_as_abandoned() {
         let guard = client.value_mutex("v").lock().await.unwrap();
         client.close().await;
         assert!(matches!(guard.commit(vec![]).await, Err(Error::Closed(_))));
-        let guard = next.try_lock_for(HANG).await.unwrap().unwrap();
+        let guard = next.try_lock_for(HANG).await.unwrap();
         assert!(guard.was_abandoned());
         guard.release().await.unwrap();
     }
@@ -254,7 +254,7 @@ async fn an_acquire_does_not_overtake_the_release_after_a_refused_commit() {
     for _ in 0..20 {
         let damage = async |_| Ok::<_, ()>(server.query::<u32>(&["RPUSH", key, "x"]).await);
         mutex.get_or_compute(damage).await.unwrap_err();
-        let guard = client.mutex("v").try_lock().await.unwrap();
+        let guard = client.mutex("v").try_lock().await.optional().unwrap();
         guard.expect("the lock is free").release().await.unwrap();
         let () = server.query(&["DEL", key]).await;
     }

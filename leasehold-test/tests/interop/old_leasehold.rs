@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use leasehold::{Client, Error, JobOutcome, RunOutcome, UnavailableKind};
+use leasehold::{Client, Error, JobOutcome, OptionalExtension, RunOutcome, UnavailableKind};
 use leasehold_test::{
     Driver, HolderProcess, LONG, Library, Object, Peer, Server, eventually, step,
 };
@@ -211,7 +211,7 @@ async fn a_period_of_a_job_runs_on_only_one_version() {
         (RunOutcome::Interrupted, "ran 0"),
     ] {
         job.reset().await.unwrap();
-        let (run, guard) = job.try_start().await.unwrap().unwrap();
+        let (run, guard) = job.try_start().await.unwrap();
         assert_eq!(try_old().await, "skipped");
         run.finish(outcome).await.unwrap();
         guard.release().await.unwrap();
@@ -235,7 +235,14 @@ async fn the_leadership_passes_between_the_versions() {
     })
     .await;
     let second_term = leader().await.unwrap().term;
-    assert!(election.try_campaign("new").await.unwrap().is_none());
+    assert!(
+        election
+            .try_campaign("new")
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
 
     candidate.kill().await;
     let third = step("the next term", election.campaign("new"))
@@ -255,7 +262,7 @@ async fn both_versions_pause_for_the_same_explicit_grace() {
         let held = Waiter::begin(holder, &lock).held().await;
         server.query::<()>(&["FLUSHALL"]).await;
         let waiter = Waiter::begin(other, &lock);
-        let error = mutex.try_lock().await.unwrap_err();
+        let error = mutex.try_lock().await.optional().unwrap_err();
         assert!(
             matches!(
                 error,

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use leasehold::{Client, RedLock, RedLockGuard, Wire};
+use leasehold::{Client, OptionalExtension, RedLock, RedLockGuard, Wire};
 use leasehold_test::time::eventually_within;
 use leasehold_test::{DURABLE, Driver, HANG, Library, Object, Peer, Server, spawn};
 use tokio::time::{Instant, sleep, timeout};
@@ -93,7 +93,11 @@ impl Side {
     async fn try_lock(&self) -> Option<Hold> {
         match self {
             Self::Ours(lock) => {
-                let guard = lock.try_lock().await.expect("a majority replies");
+                let guard = lock
+                    .try_lock()
+                    .await
+                    .optional()
+                    .expect("a majority replies");
                 guard.map(Hold::Ours)
             }
             Self::Theirs(peer, lock) => {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold::OptionalExtension;
 use leasehold_test::{Library, Object, Server, eventually, long_timeouts, spawn, step};
 use tokio::time::Instant;
 
@@ -223,7 +224,7 @@ async fn writer_preference_and_upgrades_exclude_redisson() {
     let waiting = lock.clone();
     let writer = spawn(async move { waiting.write().await.unwrap() });
     eventually("Leasehold's readers wait", async || {
-        lock.try_read().await.unwrap().is_none()
+        lock.try_read().await.optional().unwrap().is_none()
     })
     .await;
     assert!(
@@ -231,16 +232,16 @@ async fn writer_preference_and_upgrades_exclude_redisson() {
         "Redisson ignores the intent"
     );
     java.unlock(&read).await;
-    assert!(lock.try_write().await.unwrap().is_none() && !writer.is_finished());
+    assert!(lock.try_write().await.optional().unwrap().is_none() && !writer.is_finished());
     java.other(1).unlock(&read).await;
     let writer = step("the writer", writer).await.unwrap();
     assert!(excludes_java().await);
 
     let reader = writer.downgrade().await.unwrap();
     java.lock(&read).await;
-    assert!(reader.try_upgrade().await.unwrap().is_none());
+    assert!(reader.try_upgrade().await.optional().unwrap().is_none());
     java.unlock(&read).await;
-    let writer = reader.try_upgrade().await.unwrap().unwrap();
+    let writer = reader.try_upgrade().await.unwrap();
     assert!(excludes_java().await);
     reader.release().await.unwrap();
     assert!(excludes_java().await);
@@ -248,7 +249,7 @@ async fn writer_preference_and_upgrades_exclude_redisson() {
 
     java.lock(&write).await;
     let wait = Duration::from_millis(WAIT_MS);
-    assert!(lock.try_write_for(wait).await.unwrap().is_none());
+    assert!(lock.try_write_for(wait).await.optional().unwrap().is_none());
     // This fails if the rollback of that writer has removed Redisson's lock.
     java.unlock(&write).await;
     java.close().await;

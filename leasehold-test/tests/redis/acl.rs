@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use leasehold::{Client, Error, Lease, Refusal, Result, Wire, testing};
+use leasehold::{Client, Error, Lease, OptionalExtension, Refusal, Result, Wire, testing};
 use leasehold_test::server::query;
 use leasehold_test::{HANG, LONG, Server, TaskSet, WAIT, flush_retries, long_timeouts, spawn};
 use redis::aio::MultiplexedConnection;
@@ -124,11 +124,11 @@ async fn exercise(feature: &str, one: &Client, two: &Client) -> Result<Outcome> 
             let owner = one.owner();
             let mutex = mutex.owner(&owner);
             let guards = [mutex.lock().await?, mutex.lock().await?];
-            assert!(other.try_lock().await?.is_none());
+            assert!(other.try_lock().await.optional()?.is_none());
             for guard in guards {
                 guard.release().await?;
             }
-            assert!(other.try_lock().await?.is_some());
+            assert!(other.try_lock().await.optional()?.is_some());
         }
         "extend" => {
             let guard = mutex.fixed_lease(LONG).lock().await?;
@@ -232,8 +232,7 @@ async fn exercise_count(feature: &str, one: &Client, two: &Client) -> Result<Out
                 until_blocked(two, || false).await;
                 latch.count_down().await
             };
-            let (open, ()) = tokio::try_join!(other.try_wait_for(HANG), count_down)?;
-            assert!(open);
+            tokio::try_join!(other.try_wait_for(HANG), count_down)?;
         }
         _ => {
             let counter = one.counter(feature);
@@ -417,23 +416,17 @@ async fn the_documented_acl_allows_writer_preference_and_upgrades() {
         let mut writer = TaskSet::default();
         writer.spawn(async move { waiting.write().await.unwrap() });
         leasehold_test::waiters_parked(&client).await;
-        assert!(lock.try_read().await.unwrap().is_none());
+        assert!(lock.try_read().await.optional().unwrap().is_none());
         writer
     };
     start_writer().await.shutdown().await;
-    lock.try_read()
-        .await
-        .unwrap()
-        .unwrap()
-        .release()
-        .await
-        .unwrap();
+    lock.try_read().await.unwrap().release().await.unwrap();
 
     let writer = start_writer().await;
-    let upgraded = reader.try_upgrade().await.unwrap().unwrap();
+    let upgraded = reader.try_upgrade().await.unwrap();
     drop((reader, upgraded));
     writer.join_all().await.remove(0).release().await.unwrap();
-    assert!(lock.try_read().await.unwrap().is_some());
+    assert!(lock.try_read().await.optional().unwrap().is_some());
 }
 
 #[tokio::test]
@@ -512,7 +505,7 @@ const FAIR_RULES: [&str; 15] = [
 async fn fair_handover(server: &Server) -> Result<()> {
     let (one, two) = (client(server).await?, client(server).await?);
     let guard = one.fair_mutex("fair").ttl(LEASE).lock().await?;
-    let tried = two.fair_mutex("fair").try_lock_for(WAIT).await;
+    let tried = two.fair_mutex("fair").try_lock_for(WAIT).await.optional();
     let next = two.fair_mutex("fair").ttl(LEASE);
     let next = spawn(async move { next.lock().await });
     while !next.is_finished() && testing::stats(&two).listening == 0 {

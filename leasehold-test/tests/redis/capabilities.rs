@@ -1,6 +1,6 @@
 //! Servers that lack or refuse commands. The `services` suite combines these as real services do.
 
-use leasehold::{Client, Error, Refusal, Wire};
+use leasehold::{Client, Error, OptionalExtension, Refusal, Wire};
 use leasehold_test::proxy::front::{Front, Handling};
 use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::server::query;
@@ -22,7 +22,7 @@ async fn assert_locks_work(url: &str) {
     let client = long_timeouts().connect(url).await.unwrap();
     let guard = holder.mutex("x").fixed_lease(LONG).lock().await.unwrap();
     let mutex = client.mutex("x");
-    assert!(mutex.try_lock().await.unwrap().is_none());
+    assert!(mutex.try_lock().await.optional().unwrap().is_none());
     let waiter = spawn(async move { mutex.lock().await.unwrap() });
     waiters_parked(&client).await;
     guard.release().await.unwrap();
@@ -90,7 +90,7 @@ async fn a_resp2_server_checks_the_password_and_selects_the_database() {
     for database in [0, 3] {
         let url = format!("{}/{database}", url(":hunter2@"));
         let client = long_timeouts().connect(&url).await.unwrap();
-        guards.push(client.mutex("x").try_lock().await.unwrap().unwrap());
+        guards.push(client.mutex("x").try_lock().await.unwrap());
     }
 }
 
@@ -133,7 +133,15 @@ async fn a_plain_url_at_a_cluster_node_reaches_every_master() {
         let mut guards = vec![];
         for name in names {
             guards.push(step("the lock", client.mutex(name).lock()).await.unwrap());
-            assert!(rival.mutex(name).try_lock().await.unwrap().is_none());
+            assert!(
+                rival
+                    .mutex(name)
+                    .try_lock()
+                    .await
+                    .optional()
+                    .unwrap()
+                    .is_none()
+            );
         }
         assert_eq!(client.list("*").await.unwrap().len(), names.len());
         for guard in guards {
@@ -212,13 +220,14 @@ async fn a_call_that_needs_redis_6_2_says_so_before_it_acquires_anything() {
     let writes = async || server.calls("set").await + server.calls("hset").await;
     let before = writes().await;
     for error in [
-        plain.try_lock().await.err(),
+        plain.try_lock().await.optional().err(),
         job.try_run(async |_, _| ()).await.err(),
         client
             .permit_semaphore("c")
             .size(1)
             .try_acquire()
             .await
+            .optional()
             .err(),
         client.permit_semaphore("c").try_set_permits(1).await.err(),
         client.semaphore("c").try_set_permits(1).await.err(),
@@ -237,7 +246,7 @@ async fn out_of_memory_without_a_code_is_reported_as_out_of_memory() {
     let proxy = Proxy::start(server.port()).await;
     let client = long_timeouts().connect(&proxy.url()).await.unwrap();
     proxy.reject(Trigger::script("mutex_acquire"), "ERR Out of memory");
-    let error = client.mutex("x").try_lock().await.unwrap_err();
+    let error = client.mutex("x").try_lock().await.optional().unwrap_err();
     assert!(
         matches!(error, Error::Refused(Refusal::OutOfMemory(_))),
         "{error:?}"
@@ -253,7 +262,12 @@ async fn a_plain_lock_is_not_granted_by_a_server_without_scripts() {
     ] {
         let server = without(missing).await;
         let client = Client::connect(&server.url()).await.unwrap();
-        let error = client.mutex("x").wire(Wire::Plain).try_lock().await;
+        let error = client
+            .mutex("x")
+            .wire(Wire::Plain)
+            .try_lock()
+            .await
+            .optional();
         assert!(!error.unwrap_err().is_retryable(), "{missing:?}");
         assert!(server.keys().await.is_empty(), "{missing:?}");
     }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
-use leasehold::{Client, JobOutcome};
+use leasehold::{Client, JobOutcome, OptionalExtension};
 use leasehold_test::{LONG, Server, eventually, long_timeouts, step};
 
 /// The first period of this length ends in 2069.
@@ -77,7 +77,7 @@ async fn a_stored_claim_skips_its_period_but_not_a_later_one() {
 async fn a_new_claim_has_the_released_format() {
     let (server, client) = start().await;
     let job = client.job("claimed", CENTURY);
-    let (_run, guard) = job.try_start().await.unwrap().unwrap();
+    let (_run, guard) = job.try_start().await.unwrap();
     assert_eq!(server.query::<String>(&["GET", CLAIM_KEY]).await, CLAIM);
     assert_eq!(server.query::<i64>(&["PTTL", CLAIM_KEY]).await, -1);
     let count = ["HGET", "claimed", guard.hold_id().as_str()];
@@ -103,12 +103,19 @@ async fn a_stored_leader_is_reported_and_excludes_a_candidate() {
     assert_eq!(old.value, LEADER_VALUE);
     assert_eq!(old.term.to_string(), LEADER_TERM);
     assert_eq!(old.hold.as_str(), LEADER_HOLD);
-    assert!(election.try_campaign("new").await.unwrap().is_none());
+    assert!(
+        election
+            .try_campaign("new")
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
 
     // A leader that resigns leaves its record.
     server.query::<()>(&["DEL", "election"]).await;
     assert_eq!(election.leader().await.unwrap(), None);
-    let new = election.try_campaign("new").await.unwrap().unwrap();
+    let new = election.try_campaign("new").await.unwrap();
     assert!(new.term() > old.term);
     assert_eq!(election.leader().await.unwrap().unwrap().value, "new");
 }
@@ -147,10 +154,10 @@ async fn a_stored_intent_blocks_readers_until_a_writer_has_had_the_lock() {
     let expiry = (u128::from(now_ms(&server).await) + LONG.as_millis()).to_string();
     store_with_ttl(&server, &["ZADD", INTENTS_KEY, &expiry, WRITER_HOLD]).await;
     let lock = client.rw_lock("intent").prefer_writers();
-    assert!(lock.try_read().await.unwrap().is_none());
+    assert!(lock.try_read().await.optional().unwrap().is_none());
     let writer = step("the write lock", lock.write()).await.unwrap();
     writer.release().await.unwrap();
-    assert!(lock.try_read().await.unwrap().is_some());
+    assert!(lock.try_read().await.optional().unwrap().is_some());
 }
 
 #[tokio::test]
@@ -220,5 +227,13 @@ async fn a_stored_minimum_hold_keeps_the_lock_busy() {
         ],
     )
     .await;
-    assert!(client.mutex("min-hold").try_lock().await.unwrap().is_none());
+    assert!(
+        client
+            .mutex("min-hold")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
 }

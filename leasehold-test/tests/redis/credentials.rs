@@ -5,7 +5,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Client, ClientBuilder, Credentials, Error, LeaseState, Refusal, blocking};
+use leasehold::{
+    Client, ClientBuilder, Credentials, Error, LeaseState, OptionalExtension, Refusal, blocking,
+};
 use leasehold_test::{
     Cluster, Group, LONG, Server, eventually, long_timeouts, spawn, step, waiters_parked, within,
 };
@@ -92,7 +94,15 @@ async fn rotate_three_times(url: &str, servers: &[&Server]) {
                 && guard.lease().state() == LeaseState::Held
         })
         .await;
-        assert!(rival.mutex("held").try_lock().await.unwrap().is_none());
+        assert!(
+            rival
+                .mutex("held")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
     }
 
     waiters_parked(&client).await;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error, Loss, RedLock, UnavailableKind};
+use leasehold::{Client, Error, Loss, OptionalExtension, RedLock, UnavailableKind};
 use leasehold_test::{Server, long_timeouts, step};
 
 fn kind_of(error: Error) -> UnavailableKind {
@@ -22,7 +22,7 @@ async fn a_pause_a_full_server_and_an_outage_have_different_kinds() {
     let grace = Duration::from_secs(3600);
     let builder = long_timeouts().ttl(grace).failover_grace(grace);
     let client = builder.connect(&server.url()).await.unwrap();
-    let error = client.mutex("x").try_lock().await.unwrap_err();
+    let error = client.mutex("x").try_lock().await.optional().unwrap_err();
     let remaining = error.grace_remaining();
     let kind = kind_of(error);
     assert!(
@@ -73,7 +73,7 @@ async fn a_timeout_names_its_server() {
     let client = builder.connect(&server.url()).await.unwrap();
     server.pause();
     for error in [
-        client.mutex("x").try_lock().await.unwrap_err(),
+        client.mutex("x").try_lock().await.optional().unwrap_err(),
         client.counter("n").load().await.unwrap_err(),
         client.semaphore("s").release().await.unwrap_err(),
         client.value_mutex("v").get().await.unwrap_err(),
@@ -97,7 +97,7 @@ async fn a_missing_quorum_names_each_server() {
     // The servers have stopped.
     let lock = RedLock::new(&clients, "x");
     for error in [
-        lock.try_lock().await.unwrap_err(),
+        lock.try_lock().await.optional().unwrap_err(),
         lock.is_locked().await.unwrap_err(),
         lock.force_unlock().await.unwrap_err(),
     ] {

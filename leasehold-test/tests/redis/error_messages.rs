@@ -4,7 +4,7 @@ use std::error::Error as _;
 use std::io;
 use std::time::Duration;
 
-use leasehold::{Backoff, Client, Error, Wait};
+use leasehold::{Backoff, Client, Error, OptionalExtension, Wait};
 use leasehold_test::{LONG, Server};
 
 #[track_caller]
@@ -85,7 +85,12 @@ async fn a_wrong_type_error_names_the_key() {
     let server = Server::start().await;
     let _: i64 = server.query(&["RPUSH", "orders", "1"]).await;
     let client = Client::connect(&server.url()).await.unwrap();
-    let error = client.mutex("orders").try_lock().await.unwrap_err();
+    let error = client
+        .mutex("orders")
+        .try_lock()
+        .await
+        .optional()
+        .unwrap_err();
     assert_mentions(&error, &["\"orders\"", "wrong type"]);
 }
 
@@ -135,11 +140,11 @@ async fn an_out_of_range_setting_reports_its_limit_and_value() {
             "at least 1, got 0",
         ),
     ] {
-        assert_mentions(&mutex.try_lock().await.unwrap_err(), &[expected]);
+        assert_mentions(&mutex.try_lock().await.optional().unwrap_err(), &[expected]);
     }
     let fair = client.fair_mutex("lock:a").keep_place(short);
     assert_mentions(
-        &fair.try_lock().await.unwrap_err(),
+        &fair.try_lock().await.optional().unwrap_err(),
         &["`keep_place`", "150ms", "got 5ms"],
     );
 }

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use leasehold::testing::{self, Call};
-use leasehold::{Client, Error, HoldId, Refusal, Token};
+use leasehold::{Client, Error, HoldId, OptionalExtension, Refusal, Token};
 use leasehold_test::{Backend, Kind, LONG, Server, TTL, TaskSet, eventually};
 
 const KEY: &str = "redisson_lock_token:{m}";
@@ -178,7 +178,7 @@ async fn tokens_are_exact_up_to_i64_max() {
         server.query::<()>(&["SET", KEY, &start.to_string()]).await;
         for step in 1..=3 {
             if start + step > i64::MAX.unsigned_abs() {
-                let taken = client.mutex("m").fenced().try_lock().await;
+                let taken = client.mutex("m").fenced().try_lock().await.optional();
                 assert!(matches!(taken, Err(Error::Protocol(_))), "{taken:?}");
                 assert_eq!(server.keys().await, [KEY], "no lock is left");
                 continue;
@@ -275,7 +275,13 @@ async fn no_token_is_issued_when_out_of_memory() {
         .await;
     held.release().await.unwrap();
     for wire in [leasehold::Wire::Redisson, leasehold::Wire::Plain] {
-        let result = client.mutex("m").wire(wire).fenced().try_lock().await;
+        let result = client
+            .mutex("m")
+            .wire(wire)
+            .fenced()
+            .try_lock()
+            .await
+            .optional();
         let full = matches!(result, Err(Error::Refused(Refusal::OutOfMemory(_))));
         assert!(full, "{result:?}");
     }
@@ -360,7 +366,7 @@ async fn a_minimal_acl_is_sufficient() {
     let url = format!("redis://few@127.0.0.1:{}", server.port());
     let restricted = Client::connect(&url).await.unwrap();
     for rule in ["+time", "+incr", "+set", "+get"] {
-        let taken = restricted.mutex("m").fenced().try_lock().await;
+        let taken = restricted.mutex("m").fenced().try_lock().await.optional();
         let refused = matches!(taken, Err(Error::Refused(Refusal::Permission(_))));
         assert!(refused, "without {rule}: {taken:?}");
         assert!(!server.keys().await.contains(&"m".to_owned()));

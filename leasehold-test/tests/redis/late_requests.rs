@@ -5,7 +5,7 @@ use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::time::Duration;
 
-use leasehold::{Client, Error, RedLock, Result, Wire};
+use leasehold::{Client, Error, OptionalExtension, RedLock, Result, Wire};
 use leasehold_test::proxy::{Action, Fault, Point, Trigger};
 use leasehold_test::{DURABLE, LONG, Proxy, Server, eventually, long_timeouts, step};
 
@@ -31,7 +31,8 @@ impl Lock {
         macro_rules! erase {
             ($acquire:expr) => {
                 $acquire
-                    .await?
+                    .await
+                    .optional()?
                     .map(|guard| -> Forget { Box::new(move || _ = guard.forget()) })
             };
         }
@@ -45,8 +46,8 @@ impl Lock {
             Self::Multi => erase!(client.multi_lock(["x", "y"]).try_lock()),
             Self::Red => erase!(RedLock::new([client], "x").answer_timeout(LONG).try_lock()),
             Self::Semaphore => {
-                let acquired = client.semaphore("x").try_acquire().await?;
-                acquired.then(|| -> Forget { Box::new(|| ()) })
+                let acquired = client.semaphore("x").try_acquire().await.optional()?;
+                acquired.map(|()| -> Forget { Box::new(|| ()) })
             }
         })
     }
@@ -226,7 +227,7 @@ async fn a_grant_that_survives_a_reconnect_is_returned() {
     let mut acquire = pin!(mutex.try_lock());
     fixture.leave_reply_unread(acquire.as_mut()).await;
     fixture.reconnect().await;
-    let guard = acquire.await.unwrap().expect("the server kept the hold");
+    let guard = acquire.await.expect("the server kept the hold");
     assert_eq!(mutex.hold_count(guard.hold_id()).await.unwrap(), 1);
     guard.release().await.unwrap();
 }
@@ -267,7 +268,7 @@ async fn a_reentry_read_after_a_reset_is_busy() {
     let mutex = fixture.client.mutex("x").owner(&fixture.client.owner());
     let _outer = mutex.lock().await.unwrap();
     let inner = fixture.finish_after_reset(mutex.try_lock()).await;
-    assert!(matches!(inner, Ok(None)), "{inner:?}");
+    assert!(matches!(inner, Err(Error::Busy)), "{inner:?}");
 }
 
 /// After a failover, the new master may have the hold but not its extension.

@@ -147,8 +147,10 @@ async fn a_job_runs_once_without_its_record() {
     let damaged = Client::connect(&server.url()).await.unwrap();
     for (client, name) in [(denied, "denied"), (damaged, "damaged")] {
         let job = client.job(name, CENTURY).attempts(2);
-        drop(job.try_start().await.unwrap().unwrap());
-        let again = job.try_start_for(LONG).await.unwrap();
+        drop(job.try_start().await.unwrap());
+        let again = leasehold::cli_support::try_start_job(&job, LONG, |_| None)
+            .await
+            .unwrap();
         assert!(matches!(again, Err(JobOutcome::AlreadyClaimed { .. })));
         assert!(!job.status().await.unwrap_err().is_retryable());
     }

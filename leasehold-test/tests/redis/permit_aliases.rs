@@ -1,6 +1,6 @@
 //! The permit semaphores `x` and `{x}` beside other libraries' permits, and under an ACL.
 
-use leasehold::PermitSemaphore;
+use leasehold::{OptionalExtension, PermitSemaphore};
 use leasehold_test::{Server, long_timeouts};
 
 /// The marks of a permit of Leasehold 0.1.1, of `x` and of `{x}`. Redisson's IDs can have any.
@@ -45,7 +45,7 @@ async fn a_semaphore_needs_no_permission_for_its_alias() {
         let url = server.url().replace("//", "//app:secret@");
         let semaphore = semaphore(&url, name).await.unwrap();
         let permit = semaphore.acquire().await.unwrap();
-        assert!(semaphore.try_acquire().await.unwrap().is_none());
+        assert!(semaphore.try_acquire().await.optional().unwrap().is_none());
         permit.release().await.unwrap();
         assert_eq!(semaphore.permits().await.unwrap(), 2);
 

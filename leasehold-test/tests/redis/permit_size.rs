@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::Error;
+use leasehold::{Error, OptionalExtension};
 use leasehold_test::{LONG, Server, long_timeouts, spawn, step, waiters_parked};
 
 #[tokio::test]
@@ -24,8 +24,8 @@ async fn a_waiter_restores_the_semaphore_after_a_restart() {
     assert_eq!(server.query::<i64>(&["GET", "s"]).await, 1);
     let released = lost.release().await;
     assert!(matches!(released, Err(Error::Lost(_))), "{released:?}");
-    let second = semaphore.try_acquire().await.unwrap().unwrap();
-    assert!(semaphore.try_acquire().await.unwrap().is_none());
+    let second = semaphore.try_acquire().await.unwrap();
+    assert!(semaphore.try_acquire().await.optional().unwrap().is_none());
     first.release().await.unwrap();
     second.release().await.unwrap();
     assert_eq!(server.query::<i64>(&["GET", "s"]).await, 2);

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use leasehold::testing::{self, Call, PermitCall};
-use leasehold::{Client, Error, PermitSemaphore, Refusal};
+use leasehold::{Client, Error, OptionalExtension, PermitSemaphore, Refusal};
 use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::time::TEST_TIMEOUT;
 use leasehold_test::tolerant::raw_connection;
@@ -160,7 +160,7 @@ async fn a_redisson_permit_is_held_until_its_lease_expires() {
     let (server, _client, semaphore) = server_and_client().await;
     semaphore.set_permits(1).await.unwrap();
     redisson_acquire(&server, PERMIT_ID, now(&server).await + 1_500).await;
-    assert!(semaphore.try_acquire().await.unwrap().is_none());
+    assert!(semaphore.try_acquire().await.optional().unwrap().is_none());
     let permit = step("the permit", semaphore.acquire()).await.unwrap();
     assert_eq!(
         (
@@ -205,7 +205,7 @@ async fn thousands_of_expired_permits_are_available_and_pruned_in_batches() {
     assert_eq!(left().await, 20_000);
     let mut before = 20_000;
     for permits in [1, 1000, 7] {
-        let held = semaphore.try_acquire_many(permits).await.unwrap().unwrap();
+        let held = semaphore.try_acquire_many(permits).await.unwrap();
         let held_now = usize::from(permits);
         let pruned = before + held_now - left().await;
         assert_eq!(pruned, 100 + held_now, "for {permits}");
@@ -227,7 +227,14 @@ async fn a_permit_without_a_lease_is_waited_for_and_can_be_adopted() {
     redisson_acquire(&server, PERMIT_ID, NO_DEADLINE).await;
     let before = server.calls("evalsha").await;
     let (begun, wait) = (Instant::now(), WAIT);
-    assert!(semaphore.try_acquire_for(wait).await.unwrap().is_none());
+    assert!(
+        semaphore
+            .try_acquire_for(wait)
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     assert_timed_out(Kind::Redis, begun, wait);
     let attempts = server.calls("evalsha").await - before;
     assert!(attempts <= 3, "{attempts} attempts");
@@ -256,8 +263,8 @@ async fn expired_permits_are_available_after_the_total_is_reduced() {
     add_expired(&server, 1_000).await;
     semaphore.set_permits(2).await.unwrap();
     assert_eq!(stored_count(&server).await, Some(-998));
-    let two = semaphore.try_acquire_many(2).await.unwrap().unwrap();
-    assert!(semaphore.try_acquire().await.unwrap().is_none());
+    let two = semaphore.try_acquire_many(2).await.unwrap();
+    assert!(semaphore.try_acquire().await.optional().unwrap().is_none());
     two.release().await.unwrap();
     assert_eq!(semaphore.available_permits().await.unwrap(), 2);
 }
@@ -292,7 +299,7 @@ async fn an_invalid_permit_count_is_rejected_and_preserved() {
     ] {
         server.query::<()>(&["SET", "s", text]).await;
         let refused = [
-            semaphore.try_acquire().await.map(drop),
+            semaphore.try_acquire().await.optional().map(drop),
             semaphore.acquire().await.map(drop),
             semaphore.available_permits().await.map(drop),
             semaphore.set_permits(3).await,
@@ -323,7 +330,7 @@ async fn acquire_fails_and_release_succeeds_when_out_of_memory() {
     server
         .query::<()>(&["CONFIG", "SET", "maxmemory", "1"])
         .await;
-    let refused = semaphore.try_acquire().await;
+    let refused = semaphore.try_acquire().await.optional();
     let full = Error::Refused(Refusal::OutOfMemory(String::new()));
     let same = |error: &Error| std::mem::discriminant(error) == std::mem::discriminant(&full);
     assert!(refused.as_ref().is_err_and(same), "{refused:?}");

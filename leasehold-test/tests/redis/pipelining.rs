@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold::testing::stats;
-use leasehold::{Answer, Client, Error, RedLock, Refusal, Wire};
+use leasehold::{Answer, Client, Error, OptionalExtension, RedLock, Refusal, Wire};
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::tolerant::red_lock;
 use leasehold_test::{
@@ -165,7 +165,7 @@ async fn a_lost_reply_is_reported_as_neither_busy_nor_lost() {
                 proxy.inject(Trigger::matching(names_lock), point, Action::Disconnect)
             };
             let fault = inject_fault();
-            let guard = lock.try_lock().await.unwrap();
+            let guard = lock.try_lock().await.optional().unwrap();
             fault.fired().await;
             let fault = inject_fault();
             guard.expect("the member is free").release().await.unwrap();
@@ -239,7 +239,7 @@ async fn an_abandoned_attempt_sends_only_an_acquire_and_a_release() {
     servers[2].pause();
     assert!(matches!(
         step("try_lock", red_lock(&clients, "x").try_lock()).await,
-        Ok(None)
+        Err(Error::Busy)
     ));
     servers[2].resume();
     eventually("no release is pending", async || {
@@ -327,7 +327,7 @@ async fn an_acl_rejection_is_reported_per_server() {
     }
     for wire in WIRES {
         let lock = red_lock(&clients, "x").wire(wire);
-        let refused = lock.try_lock().await.unwrap_err();
+        let refused = lock.try_lock().await.optional().unwrap_err();
         let Error::NoQuorum(failure) = &refused else {
             panic!("{refused}");
         };
@@ -373,7 +373,7 @@ async fn the_release_of_a_dropped_guard_precedes_the_next_acquire() {
         let mutexes: Vec<_> = (0..300).map(mutex).collect();
         for _ in 0..2 {
             let guards = join_all(mutexes.iter().map(|mutex| mutex.try_lock())).await;
-            assert!(guards.iter().all(|guard| matches!(guard, Ok(Some(_)))));
+            assert!(guards.iter().all(|guard| guard.is_ok()));
         }
     }
 }
@@ -393,7 +393,7 @@ async fn a_plain_lock_needs_its_acquire_script_only_if_it_is_busy() {
     let holder: String = server.query(&["GET", "x"]).await;
     assert_eq!(holder, guard.hold_id().to_string());
     assert!(server.query::<i64>(&["PTTL", "x"]).await > 0);
-    assert!(mutex.try_lock().await.unwrap().is_none());
+    assert!(mutex.try_lock().await.optional().unwrap().is_none());
     assert_eq!(server.calls("evalsha").await, scripts + 1);
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use leasehold::testing::{self, Call, stats};
-use leasehold::{Client, Error, HoldId, Mutex, Wire};
+use leasehold::{Client, Error, HoldId, Mutex, OptionalExtension, Wire};
 use leasehold_test::proxy::front::{Front, Handling};
 use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::server::query;
@@ -103,13 +103,13 @@ async fn redsync_and_leasehold_exclude_each_other() {
     let (_server, client, mut peer) = start().await;
     let mutex = plain(&client);
     assert!(peer.lock("30000").await);
-    assert!(mutex.try_lock().await.unwrap().is_none());
-    assert!(mutex.try_lock_for(WAIT).await.unwrap().is_none());
+    assert!(mutex.try_lock().await.optional().unwrap().is_none());
+    assert!(mutex.try_lock_for(WAIT).await.optional().unwrap().is_none());
     let status = mutex.status().await.unwrap().unwrap();
     assert_eq!(status.holders[0].hold.as_str(), peer.value);
     assert!(status.remaining.unwrap() > Duration::from_secs(10));
     assert_eq!(peer.unlock().await, 1);
-    let guard = mutex.try_lock().await.unwrap().unwrap();
+    let guard = mutex.try_lock().await.unwrap();
     assert!(!peer.lock("30000").await);
     assert_eq!((peer.extend("1").await, peer.unlock().await), (0, 0));
     guard.release().await.unwrap();
@@ -345,8 +345,12 @@ async fn each_format_rejects_and_preserves_the_key_of_the_other() {
         let guard = mine.lock().await.unwrap();
         for error in [
             theirs.lock().await.err(),
-            theirs.try_lock().await.err(),
-            theirs.try_lock_for(Duration::from_secs(5)).await.err(),
+            theirs.try_lock().await.optional().err(),
+            theirs
+                .try_lock_for(Duration::from_secs(5))
+                .await
+                .optional()
+                .err(),
             theirs.status().await.err(),
             theirs.force_unlock().await.err(),
         ] {
@@ -371,7 +375,7 @@ async fn any_string_value_counts_as_a_holder() {
         let mut set = redis::cmd("SET");
         set.arg("m").arg(bytes);
         set.query_async::<()>(&mut raw).await.unwrap();
-        assert!(mutex.try_lock().await.unwrap().is_none());
+        assert!(mutex.try_lock().await.optional().unwrap().is_none());
         let status = mutex.status().await.unwrap().unwrap();
         assert_eq!(
             (status.holders[0].hold.as_str(), status.holders[0].count),
@@ -389,7 +393,7 @@ async fn force_unlock_rejects_a_string_too_long_for_a_hold_id() {
     let mutex = plain(&client);
     for (length, accepted) in [(1024, true), (1025, false)] {
         server.query::<()>(&["SET", "m", &"x".repeat(length)]).await;
-        assert!(mutex.try_lock().await.unwrap().is_none());
+        assert!(mutex.try_lock().await.optional().unwrap().is_none());
         let unlocked = mutex.force_unlock().await;
         match accepted {
             true => assert!(unlocked.unwrap()),

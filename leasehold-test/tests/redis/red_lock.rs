@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use leasehold::{Answer, Client, Error, LeaseState, RedLock, Wire, testing};
+use leasehold::{Answer, Client, Error, LeaseState, OptionalExtension, RedLock, Wire, testing};
 use leasehold_test::tolerant::red_lock;
 use leasehold_test::{
     Canceler, DURABLE, HANG, LONG, Server, TTL, TaskSet, WAIT, eventually, long_timeouts, spawn,
@@ -58,6 +58,7 @@ async fn five_servers_tolerate_two_failures_but_not_three() {
     assert!(
         step("try_lock", red_lock(&clients, "x").try_lock())
             .await
+            .optional()
             .unwrap()
             .is_none()
     );
@@ -113,7 +114,7 @@ async fn a_recently_restarted_server_does_not_count_towards_the_quorum() {
     let lock = RedLock::new(&clients, "x");
     let lock = lock.ttl(TTL).answer_timeout(WAIT).longest_lease(SECOND * 3);
     servers[0].kill();
-    let refused = lock.try_lock().await.unwrap_err();
+    let refused = lock.try_lock().await.optional().unwrap_err();
     let Error::NoQuorum(failure) = &refused else {
         panic!("{refused}");
     };
@@ -187,7 +188,7 @@ async fn a_busy_lock_is_not_reported_as_an_outage() {
     .await;
     let waits = (0..20).map(|extra| lock.try_lock_for(WAIT + Duration::from_millis(extra)));
     for result in join_all(waits).await {
-        assert!(result.unwrap().is_none());
+        assert!(result.optional().unwrap().is_none());
     }
     assert!(lock.is_locked().await.unwrap());
     assert!(lock.force_unlock().await.unwrap());
@@ -220,7 +221,12 @@ async fn no_quorum_reports_the_result_of_every_server() {
     })
     .await;
     for wait in [Duration::ZERO, WAIT] {
-        let error = lock.try_lock_for(wait).await.unwrap_err().to_string();
+        let error = lock
+            .try_lock_for(wait)
+            .await
+            .optional()
+            .unwrap_err()
+            .to_string();
         let lines: Vec<_> = error.lines().skip(1).collect();
         for line in &lines[..3] {
             assert!(line.contains("`longest_lease`"), "{error}");
@@ -412,10 +418,10 @@ async fn invalid_settings_are_rejected_before_any_request() {
     let ten = RedLock::new((0..10).map(|_| Client::memory()), "x");
     let zero_timeout = lock.clone().answer_timeout(Duration::ZERO);
     for bad in [none, long, ten, zero_timeout, RedLock::new(&three, "")] {
-        let refused = bad.try_lock().await.unwrap_err();
+        let refused = bad.try_lock().await.optional().unwrap_err();
         assert!(matches!(refused, Error::Config(_)), "{refused}");
     }
-    assert!(lock.try_lock().await.unwrap().is_some());
+    assert!(lock.try_lock().await.optional().unwrap().is_some());
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use leasehold::{Answer, Client, Error, RedLock};
+use leasehold::{Answer, Client, Error, OptionalExtension, RedLock};
 use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::tolerant::red_lock;
 use leasehold_test::{
@@ -66,7 +66,7 @@ async fn a_lease_starts_before_the_first_request() {
     guard.release().await.unwrap();
     // The lease expires before any reply arrives.
     let short = lock.fixed_lease(300 * MILLI);
-    let refused = short.try_lock_for(SECOND).await;
+    let refused = short.try_lock_for(SECOND).await.optional();
     assert!(refused.is_err(), "{refused:?}");
     eventually("no server has the lock", async || {
         count_with_lock(&servers).await == 0
@@ -96,13 +96,13 @@ async fn rolling_restarts_with_data_loss_are_reported_as_a_loss() {
     for server in &mut servers[..2] {
         server.restart().await;
         guard.extend(SECOND * 4).await.unwrap();
-        let other = lock(&two).ttl(SECOND).try_lock().await;
+        let other = lock(&two).ttl(SECOND).try_lock().await.optional();
         assert!(!matches!(other, Ok(Some(_))), "{other:?}");
     }
     servers[2].restart().await;
     let extended = guard.extend(SECOND * 4).await;
     assert!(matches!(extended, Err(Error::Lost(_))), "{extended:?}");
-    let other = lock(&two).ttl(SECOND).try_lock().await;
+    let other = lock(&two).ttl(SECOND).try_lock().await.optional();
     assert!(!matches!(other, Ok(Some(_))), "{other:?}");
 }
 
@@ -121,7 +121,7 @@ async fn no_renewal_follows_a_release() {
         let guard = red_lock(&one, &name).ttl(TTL).lock().await.unwrap();
         sleep(hold).await;
         guard.release().await.unwrap();
-        let next = red_lock(&two, &name).try_lock().await.unwrap();
+        let next = red_lock(&two, &name).try_lock().await.optional().unwrap();
         next.expect("a majority of the servers is free")
             .release()
             .await
@@ -185,7 +185,7 @@ async fn extreme_durations_neither_panic_nor_exceed_the_wait_timeout() {
             let lock = lock.fixed_lease(lease).answer_timeout(timeout);
             for wait in [Duration::ZERO, MILLI, 100 * MILLI, 40 * SECOND] {
                 let begun = Instant::now();
-                let result = lock.try_lock_for(wait).await;
+                let result = lock.try_lock_for(wait).await.optional();
                 assert!(!matches!(result, Ok(Some(_))), "{lease:?} {result:?}");
                 assert!(begun.elapsed() <= wait + MILLI, "{:?}", begun.elapsed());
             }

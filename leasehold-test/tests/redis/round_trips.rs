@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use futures_util::poll;
 use leasehold::testing::stats;
-use leasehold::{Client, Wire};
+use leasehold::{Client, OptionalExtension, Wire};
 use leasehold_test::proxy::{Action, Direction, Flow, Point, Trigger};
 use leasehold_test::tolerant::red_lock;
 use leasehold_test::{
@@ -31,17 +31,38 @@ async fn a_wait_that_is_shorter_than_a_round_trip_acquires_a_free_lock() {
     proxy.set_flow(Direction::Replies, Flow::Delayed(Duration::from_millis(5)));
     let wait = Duration::from_nanos(1);
     let mutex = client.mutex("m");
-    let held = mutex.try_lock_for(wait).await.unwrap();
+    let held = mutex.try_lock_for(wait).await.optional().unwrap();
     assert!(held.is_some());
-    assert!(mutex.try_lock_for(wait).await.unwrap().is_none());
+    assert!(mutex.try_lock_for(wait).await.optional().unwrap().is_none());
     let (plain, fair) = (client.mutex("n").wire(Wire::Plain), client.fair_mutex("f"));
-    assert!(plain.try_lock_for(wait).await.unwrap().is_some());
-    assert!(fair.try_lock_for(wait).await.unwrap().is_some());
+    assert!(plain.try_lock_for(wait).await.optional().unwrap().is_some());
+    assert!(fair.try_lock_for(wait).await.optional().unwrap().is_some());
     let (read, write) = (client.rw_lock("r"), client.rw_lock("w"));
-    assert!(read.try_read_for(wait).await.unwrap().is_some());
-    assert!(write.try_write_for(wait).await.unwrap().is_some());
-    assert!(permits.try_acquire_for(wait).await.unwrap().is_some());
-    assert!(semaphore.try_acquire_for(wait).await.unwrap());
+    assert!(read.try_read_for(wait).await.optional().unwrap().is_some());
+    assert!(
+        write
+            .try_write_for(wait)
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
+    assert!(
+        permits
+            .try_acquire_for(wait)
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
+    assert!(
+        semaphore
+            .try_acquire_for(wait)
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
 
     let others = [Server::start_with(&DURABLE).await, server];
     let mut clients = vec![client];
@@ -53,7 +74,14 @@ async fn a_wait_that_is_shorter_than_a_round_trip_acquires_a_free_lock() {
             .unwrap(),
     );
     let quorum = red_lock(&clients, "q");
-    assert!(quorum.try_lock_for(wait).await.unwrap().is_some());
+    assert!(
+        quorum
+            .try_lock_for(wait)
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
 }
 
 #[tokio::test]
@@ -75,8 +103,8 @@ async fn free_permits_are_requested_without_waiting_for_a_reply() {
             proxy.set_flow(Direction::Replies, Flow::Immediate);
         }
     );
-    assert!(leased.iter().all(|permit| matches!(permit, Ok(Some(_)))));
-    assert!(unleased.iter().all(|permit| matches!(permit, Ok(true))));
+    assert!(leased.iter().all(|permit| permit.is_ok()));
+    assert!(unleased.iter().all(|permit| permit.is_ok()));
 }
 
 #[tokio::test]
@@ -201,7 +229,7 @@ async fn a_script_is_loaded_once_and_only_if_it_is_used() {
     // The handshake writes the client record, and probes EVALSHA.
     assert_eq!(server.calls("evalsha").await, 2);
     for _ in 0..3 {
-        drop(client.rw_lock("x").try_write().await.unwrap().unwrap());
+        drop(client.rw_lock("x").try_write().await.unwrap());
     }
     let _guard = client.mutex("y").lock().await.unwrap();
     // No call was rejected with NOSCRIPT and sent again.

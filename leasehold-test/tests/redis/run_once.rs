@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use leasehold::testing::set_outcome;
-use leasehold::{Client, Credentials, Error, JobOutcome, RunOutcome, Wire};
+use leasehold::{Client, Credentials, Error, JobOutcome, OptionalExtension, RunOutcome, Wire};
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::{LONG, NO_SYNC_DELAY, Server, TTL, WAIT, eventually, long_timeouts, step};
 
@@ -169,7 +169,7 @@ async fn a_dropped_guard_keeps_a_repeatable_run_locked_until_its_outcome_is_stor
     let (server, proxy, client) = start().await;
     let other = Client::connect(&server.url()).await.unwrap();
     let [job, standby] = [client, other].map(|client| client.job("x", CENTURY).attempts(2));
-    let (run, guard) = job.try_start().await.unwrap().unwrap();
+    let (run, guard) = job.try_start().await.unwrap();
     set_outcome(run, RunOutcome::Finished);
     let update = || Trigger::script("job_update");
     let rejected = proxy.reject(update().repeating(), "TRYAGAIN later");
@@ -179,7 +179,7 @@ async fn a_dropped_guard_keeps_a_repeatable_run_locked_until_its_outcome_is_stor
     assert_eq!(job.status().await.unwrap().last_run.unwrap().outcome, None);
     proxy.clear_faults();
     let retry = step("the release", standby.try_start_for(LONG)).await;
-    assert!(retry.unwrap().is_err());
+    assert!(retry.optional().unwrap().is_none());
     assert!(standby.status().await.unwrap().last_success.is_some());
 }
 
@@ -193,7 +193,7 @@ async fn a_guard_that_is_dropped_at_exit_records_its_outcome() {
             let mut runtime = tokio::runtime::Builder::new_current_thread();
             runtime.enable_all().build().unwrap().block_on(async {
                 let job = Client::connect(&url).await.unwrap().job("x", CENTURY);
-                let (run, _guard) = job.attempts(attempts).try_start().await.unwrap().unwrap();
+                let (run, _guard) = job.attempts(attempts).try_start().await.unwrap();
                 set_outcome(run, RunOutcome::Finished);
                 if is_cut {
                     // This blocks the runtime, so the client notices the cut only at its exit.
@@ -221,7 +221,7 @@ async fn a_run_that_cannot_be_repeated_is_released_although_its_outcome_is_rejec
         let job = client
             .job("x", CENTURY)
             .ttl(if is_awaited { TTL } else { LONG });
-        let (run, guard) = job.try_start().await.unwrap().unwrap();
+        let (run, guard) = job.try_start().await.unwrap();
         set_outcome(run, RunOutcome::Finished);
         let _full = proxy.reject(Trigger::script("job_update").repeating(), "OOM no memory");
         if is_awaited {
@@ -252,7 +252,7 @@ async fn an_outcome_a_result_and_a_release_outlast_a_gap_in_rotating_credentials
     let builder = Client::builder().credentials_provider(token).ttl(LONG);
     let client = builder.connect(&server.url()).await.unwrap();
     let job = client.job("x", CENTURY).attempts(2);
-    let (run, guard) = job.try_start().await.unwrap().unwrap();
+    let (run, guard) = job.try_start().await.unwrap();
     let dropped = client.mutex("dropped").lock().await.unwrap();
     let (on_gap, gap) = tokio::sync::oneshot::channel();
     let is_final = async || job.status().await.is_err_and(|error| !error.is_retryable());

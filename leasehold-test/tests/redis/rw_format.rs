@@ -15,7 +15,7 @@
 use std::time::Duration;
 
 use leasehold::testing::{self, Call, RwCall};
-use leasehold::{Client, Error, Memory};
+use leasehold::{Client, Error, Memory, OptionalExtension};
 use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::{HANG, PAST_TTL, Proxy, Server, TTL, spawn, waiters_parked};
 use tokio::time::{Instant, sleep};
@@ -458,7 +458,14 @@ async fn a_crashed_java_reader_does_not_shorten_a_longer_lease() {
         let guard = reader.read().await.unwrap();
         testing::write(&one, &["PEXPIRE", "rw", "30000"]).unwrap();
         sleep(long / 2).await;
-        assert!(two.rw_lock("rw").try_write().await.unwrap().is_none());
+        assert!(
+            two.rw_lock("rw")
+                .try_write()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         guard.release().await.unwrap();
     }
 }
@@ -506,7 +513,7 @@ async fn a_read_acquire_rejected_mid_script_leaves_no_key() {
     for command in ["hset", "pexpire"] {
         let without = ["ACL", "SETUSER", "default", &format!("-{command}")];
         fixture.server.query::<()>(&without).await;
-        let refused = fixture.client.rw_lock("rw").try_read().await;
+        let refused = fixture.client.rw_lock("rw").try_read().await.optional();
         assert!(matches!(refused, Err(Error::Refused(_))), "{refused:?}");
         assert_eq!(
             fixture.server.keys().await,

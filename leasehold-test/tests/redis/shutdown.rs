@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error};
+use leasehold::{Client, Error, OptionalExtension};
 use leasehold_test::{Cluster, LONG, Server, WAIT, eventually, long_timeouts};
 use tokio::runtime::Handle;
 
@@ -101,7 +101,7 @@ async fn try_lock_waits_for_the_release_of_a_guard_that_was_dropped_while_discon
     let client = connect(&server, LONG).await;
     let mutex = client.mutex("x").ttl(LONG);
     for pass in 0..5 {
-        let guard = mutex.try_lock().await.unwrap();
+        let guard = mutex.try_lock().await.optional().unwrap();
         assert!(guard.is_some(), "pass {pass}");
         server
             .query::<u64>(&["CLIENT", "KILL", "TYPE", "normal"])

@@ -12,7 +12,7 @@ mod verification;
 use std::path::Path;
 
 use futures_util::future::join_all;
-use leasehold::{Client, ClientBuilder, Error, LeaseState, Refusal};
+use leasehold::{Client, ClientBuilder, Error, LeaseState, OptionalExtension, Refusal};
 use leasehold_test::test_ca::{CertifiedKey, TestCa};
 use leasehold_test::{
     Cluster, Group, HANG, Port, Server, WAIT, eventually, long_timeouts, spawn, step,
@@ -230,7 +230,11 @@ async fn an_expired_certificate_fails_calls_immediately_until_it_is_replaced() {
     assert!(begun.elapsed() < HANG);
     install_certificate(&tls.server, &authority.sign(&["127.0.0.1"])).await;
     eventually("the client connects again", async || {
-        mutex.try_lock().await.is_ok_and(|guard| guard.is_some())
+        mutex
+            .try_lock()
+            .await
+            .optional()
+            .is_ok_and(|guard| guard.is_some())
     })
     .await;
 }
@@ -436,7 +440,7 @@ async fn a_foreign_certificate_is_an_outage_until_the_sentinels_confirm_the_mast
     // Sentinels do not verify host names, so only the client rejects this certificate.
     install_certificate(master, &authority.sign(&["elsewhere"])).await;
     eventually("the client rejects the certificate", async || {
-        let error = mutex.try_lock_for(WAIT).await.unwrap_err();
+        let error = mutex.try_lock_for(WAIT).await.optional().unwrap_err();
         assert!(error.is_retryable(), "{error:?}");
         error.to_string().contains("do not confirm the master")
     })
@@ -462,7 +466,15 @@ async fn a_cluster_works_over_tls() {
     let guard = client.mutex("m").lock().await.unwrap();
     let from = cluster.master_of("m", None).await;
     cluster.move_slot("m", (from + 1) % 3).await;
-    assert!(client.mutex("m").try_lock().await.unwrap().is_none());
+    assert!(
+        client
+            .mutex("m")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     guard.release().await.unwrap();
     // The client verifies the host name of every node, not only of those in the URL.
     let remapped = trusting(&authority).map_addresses([("127.0.0.1", "localhost")]);

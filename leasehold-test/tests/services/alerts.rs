@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::{Client, Memory, Mutex, RedLock};
+use leasehold::{Client, Memory, Mutex, OptionalExtension, RedLock};
 use leasehold_test::{
     DURABLE, HolderProcess, LONG, Server, TTL, eventually, isolated_async, spawn, waiters_parked,
 };
@@ -72,7 +72,7 @@ async fn the_alerts_are_quiet_until_an_outage() {
             .await
             .unwrap();
         let _leader = client.election("e").campaign("").await.unwrap();
-        let (_run, running) = client.job("j", LONG).try_start().await.unwrap().unwrap();
+        let (_run, running) = client.job("j", LONG).try_start().await.unwrap();
         let others = [Client::memory(), Client::memory()];
         let red_lock = RedLock::new(others.iter().chain([&client]), "r");
         let red_lock = red_lock.ttl(4 * TTL).answer_timeout(TTL);
@@ -84,6 +84,7 @@ async fn the_alerts_are_quiet_until_an_outage() {
             .mutex("m")
             .try_lock_for(Duration::ZERO)
             .await
+            .optional()
             .unwrap_err();
         // Returns once connecting has failed.
         client.check_health().await.unwrap_err();
@@ -178,7 +179,7 @@ async fn a_job_is_overdue_after_a_period_without_a_success() {
         // The last success is in minute 0, and then in minute 15.
         // A failure before them no longer counts.
         let job = job.attempts(2);
-        drop(job.try_start().await.unwrap());
+        drop(job.try_start().await.optional().unwrap());
         for (minutes, alerts) in [(4, &["JobOverdue"][..]), (12, &[])] {
             job.run_until(sleep(minute * minutes), async |_, _| ())
                 .await

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, MultiLock, RedLock, Result};
+use leasehold::{Client, MultiLock, OptionalExtension, RedLock, Result};
 use leasehold_test::{HolderProcess, LONG, eventually, within};
 
 use crate::profiles::azure_cache;
@@ -36,7 +36,8 @@ macro_rules! use_mutex {
         assert!(
             other
                 .try_lock_for(Duration::from_millis(50))
-                .await?
+                .await
+                .optional()?
                 .is_none()
         );
         assert!(mutex.is_held_by(&owner).await? && other.is_locked().await?);
@@ -75,10 +76,11 @@ async fn read_write_locks_work() {
         assert!(
             other
                 .try_write_for(Duration::from_millis(50))
-                .await?
+                .await
+                .optional()?
                 .is_none()
         );
-        reader.try_upgrade().await?.unwrap().release().await?;
+        reader.try_upgrade().await?.release().await?;
         assert!(other.is_read_locked().await? && !other.is_write_locked().await?);
         assert_eq!(lock.read_hold_count(&owner).await?, 1);
         assert!(other.remaining().await?.is_some() && other.status().await?.is_some());
@@ -133,7 +135,7 @@ async fn values_and_elections_work() {
         let (election, other) = (first.election("leader"), second.election("leader"));
         let leader = election.campaign("a").await?;
         leader.set_value("b").await?;
-        assert!(other.try_campaign("c").await?.is_none());
+        assert!(other.try_campaign("c").await.optional()?.is_none());
         assert!(other.leader().await?.is_some() && other.status().await?.is_some());
         assert!(other.observe().next().await?.is_some());
         leader.resign().await
@@ -148,9 +150,15 @@ async fn the_calls_of_operators_work() {
         let guard = first.mutex(NAME).lock().await?;
         assert!(second.status(NAME).await?.is_some());
         assert_eq!(second.list("lock:*").await?.len(), 1);
-        assert!(!second.wait_until_free(NAME, Duration::ZERO).await?);
+        assert!(
+            second
+                .wait_until_free(NAME, Duration::ZERO)
+                .await
+                .optional()?
+                .is_none()
+        );
         assert!(second.force_unlock_hold(NAME, guard.hold_id()).await?);
-        assert!(second.wait_until_free(NAME, LONG).await?);
+        second.wait_until_free(NAME, LONG).await?;
         let _guard = first.mutex(NAME).lock().await?;
         assert!(second.force_unlock(NAME).await?);
         assert!(!second.examine().await?.is_empty());

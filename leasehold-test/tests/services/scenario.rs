@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Client, MutexGuard, Severity, Topic, Wire};
+use leasehold::{Client, MutexGuard, OptionalExtension, Severity, Topic, Wire};
 use leasehold_test::{LONG, eventually, spawn, step, waiters_parked};
 use tokio::task::JoinHandle;
 
@@ -49,11 +49,11 @@ pub(crate) async fn exclusion(holder: &Client, other: &Client) {
     let (long, short) = (LONG, LONG / 10);
     for name in NAMES {
         let (first, second) = (holder.mutex(name).ttl(long), other.mutex(name).ttl(short));
-        let guard = first.try_lock().await.unwrap().unwrap();
-        assert!(second.try_lock().await.unwrap().is_none());
+        let guard = first.try_lock().await.unwrap();
+        assert!(second.try_lock().await.optional().unwrap().is_none());
         guard.release().await.unwrap();
         assert!(!second.is_locked().await.unwrap());
-        let guard = second.try_lock().await.unwrap().unwrap();
+        let guard = second.try_lock().await.unwrap();
         let remaining = first.remaining().await.unwrap();
         assert!(
             remaining.is_some_and(|ttl| ttl < 2 * short),
@@ -67,9 +67,9 @@ pub(crate) async fn exclusion(holder: &Client, other: &Client) {
 /// client that acquires another member alone does not look.
 pub(crate) async fn multi_lock(service: &Service, holder: &Client, other: &Client) {
     let lock = holder.multi_lock(NAMES);
-    let guard = lock.try_lock().await.unwrap().unwrap();
+    let guard = lock.try_lock().await.unwrap();
     for name in NAMES {
-        let second = other.mutex(name).try_lock().await.unwrap();
+        let second = other.mutex(name).try_lock().await.optional().unwrap();
         assert!(second.is_none(), "{name} has two holders");
     }
     let shards = service.keys().await;
@@ -77,8 +77,8 @@ pub(crate) async fn multi_lock(service: &Service, holder: &Client, other: &Clien
     guard.release().await.unwrap();
 
     for name in NAMES {
-        let guard = other.mutex(name).try_lock().await.unwrap().unwrap();
-        let second = lock.try_lock().await.unwrap();
+        let guard = other.mutex(name).try_lock().await.unwrap();
+        let second = lock.try_lock().await.optional().unwrap();
         assert!(second.is_none(), "{name} has two holders");
         guard.release().await.unwrap();
     }
@@ -89,17 +89,17 @@ async fn readers(leaving: &Client, staying: &Client) {
     let (long, short) = (LONG, LONG / 10);
     let lock = leaving.rw_lock("lock:shared").ttl(long);
     let other = staying.rw_lock("lock:shared").ttl(short);
-    let first = lock.try_read().await.unwrap().unwrap();
-    let second = other.try_read().await.unwrap().unwrap();
+    let first = lock.try_read().await.unwrap();
+    let second = other.try_read().await.unwrap();
     first.release().await.unwrap();
-    assert!(lock.try_write().await.unwrap().is_none());
+    assert!(lock.try_write().await.optional().unwrap().is_none());
     let remaining = lock.remaining().await.unwrap().unwrap();
     assert!(
         remaining < 2 * short,
         "the lock kept a TTL of {remaining:?}"
     );
     second.release().await.unwrap();
-    let writer = lock.try_write().await.unwrap().unwrap();
+    let writer = lock.try_write().await.unwrap();
     writer.release().await.unwrap();
 }
 
@@ -129,10 +129,34 @@ pub(crate) async fn renewal(service: &Service, holder: &Client, other: &Client, 
     }
     for [hash, plain, fair, read] in &names {
         let plain = other.mutex(plain).wire(wire);
-        assert!(other.mutex(hash).try_lock().await.unwrap().is_none());
-        assert!(plain.try_lock().await.unwrap().is_none());
-        assert!(other.fair_mutex(fair).try_lock().await.unwrap().is_none());
-        assert!(other.rw_lock(read).try_write().await.unwrap().is_none());
+        assert!(
+            other
+                .mutex(hash)
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
+        assert!(plain.try_lock().await.optional().unwrap().is_none());
+        assert!(
+            other
+                .fair_mutex(fair)
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
+        assert!(
+            other
+                .rw_lock(read)
+                .try_write()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
     }
     for guard in mutexes {
         guard.release().await.unwrap();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use leasehold_sim::sim::time::{sleep, timeout};
-use leasehold_sim::{Client, Error, MultiLock, RedLock, Wire};
+use leasehold_sim::{Client, Error, MultiLock, OptionalExtension, RedLock, Wire};
 
 use super::support::{App, millis, secs};
 use crate::world::link::Effect;
@@ -108,7 +108,7 @@ impl Process {
                 let lock = $lock;
                 Box::pin(async move {
                     let guard = match limit {
-                        Limit::Wait(wait) => lock.$try_for($($argument,)? wait).await?,
+                        Limit::Wait(wait) => lock.$try_for($($argument,)? wait).await.optional()?,
                         Limit::Outage(time) => Some(lock.outage(time).$wait($($argument)?).await?),
                     };
                     Ok(guard.map(|guard| Box::new(guard) as Guard))

@@ -231,7 +231,7 @@ fn the_outcome_of_a_job_is_stored_in_time_despite_a_silent_main_connection() {
             let app = App::connect(Client::builder().ttl(secs(3)), &server.url()).await;
             let name = format!("lock:{length}:{is_blocked}");
             let job = |client: &Client| client.job(&name, secs(86_400)).attempts(2);
-            let (run, guard) = job(&app.client).try_start().await.unwrap().unwrap();
+            let (run, guard) = job(&app.client).try_start().await.unwrap();
             leasehold_sim::testing::set_outcome(run, leasehold_sim::RunOutcome::Finished);
             sleep(millis(length)).await;
             let _link = wire::impair(app.connection(0), Effect::Silence);

@@ -1,6 +1,6 @@
 //! The server denies `WAIT` after it has executed a request.
 
-use leasehold_sim::{Client, Error};
+use leasehold_sim::{Client, Error, OptionalExtension};
 
 use super::support::{App, secs};
 use crate::world::deployment::{Deployment, Topology};
@@ -18,7 +18,12 @@ fn only_a_commit_has_an_unknown_outcome_and_nothing_is_applied_twice() {
         let () = server.query(&["ACL", "SETUSER", "default", "-wait"]).await;
 
         for error in [
-            app.client.mutex("lock:a").try_lock().await.unwrap_err(),
+            app.client
+                .mutex("lock:a")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap_err(),
             semaphore.add_permits(-1).await.unwrap_err(),
             app.client.job("job", secs(60)).reset().await.unwrap_err(),
         ] {

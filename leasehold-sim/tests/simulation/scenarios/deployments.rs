@@ -124,13 +124,7 @@ fn an_interruption_is_confirmed_only_once_it_is_replicated() {
     simulate(async {
         let servers = Deployment::start(Topology::HostList, "").await;
         let app = App::connect(Client::builder().replicas(1), &servers.urls()[0]).await;
-        let (run, _guard) = app
-            .client
-            .job("x", secs(3600))
-            .try_start()
-            .await
-            .unwrap()
-            .unwrap();
+        let (run, _guard) = app.client.job("x", secs(3600)).try_start().await.unwrap();
         let _cut = wire::impair(Scope::BetweenServers, Effect::Silence);
         run.finish(RunOutcome::Interrupted).await.unwrap_err();
     });

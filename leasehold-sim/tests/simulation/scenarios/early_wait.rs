@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use leasehold_sim::sim::time::{now, sleep, timeout};
-use leasehold_sim::{Client, Result, Wire};
+use leasehold_sim::{Client, OptionalExtension, Result, Wire};
 
 use super::support::{App, millis, secs};
 use crate::world::deployment::{Deployment, Topology};
@@ -139,7 +139,7 @@ fn no_re_entry_or_upgrade_is_granted_once_the_replica_has_stopped() {
         let reader = app.client.rw_lock("shared").read().await.unwrap();
         replica.set_paused(true);
         let upgrade = timeout(secs(3), reader.try_upgrade()).await;
-        assert!(!matches!(upgrade, Some(Ok(Some(_)))));
+        assert!(!matches!(upgrade, Some(Ok(_))));
     });
 }
 
@@ -173,7 +173,13 @@ fn a_grant_that_has_written_does_not_need_its_no_op() {
         let () = master
             .query(&["ACL", "SETUSER", "default", "-evalsha", "-eval"])
             .await;
-        let guard = app.client.mutex("x").wire(Wire::Plain).try_lock().await;
+        let guard = app
+            .client
+            .mutex("x")
+            .wire(Wire::Plain)
+            .try_lock()
+            .await
+            .optional();
         assert!(matches!(guard, Ok(Some(_))), "{guard:?}");
     });
 }
@@ -192,7 +198,15 @@ fn slow_replicas_delay_busy_calls_and_releases_only_once() {
             for guard in guards {
                 let started = now();
                 guard.release().await.unwrap();
-                assert!(app.client.mutex("busy").try_lock().await.unwrap().is_none());
+                assert!(
+                    app.client
+                        .mutex("busy")
+                        .try_lock()
+                        .await
+                        .optional()
+                        .unwrap()
+                        .is_none()
+                );
                 delays.push(now() - started);
             }
             delays.retain(|&delay| delay > millis(15));
@@ -213,7 +227,7 @@ async fn assert_lag_is_still_known_after(calls: impl AsyncFnOnce(&App)) {
     calls(&app).await;
     let (busy, started) = (app.client.mutex("busy"), now());
     for _ in 0..2 {
-        assert!(busy.try_lock().await.unwrap().is_none());
+        assert!(busy.try_lock().await.optional().unwrap().is_none());
     }
     assert!(now() - started < millis(15));
 }

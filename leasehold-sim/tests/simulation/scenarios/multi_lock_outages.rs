@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, MultiLock};
+use leasehold_sim::{Client, MultiLock, OptionalExtension};
 
 use super::calls::{Kind, Process, ROUND_TRIP};
 use super::support::{App, millis, secs};
@@ -48,7 +48,7 @@ async fn time_after_stop(case: Case, delay: Duration, processes: [&Process; 2]) 
         .await;
     let call = stopping.apps[0].host.spawn(async move {
         let _result = if case.is_try {
-            multi.try_lock().await
+            multi.try_lock().await.optional()
         } else {
             multi.lock().await.map(Some)
         };
@@ -154,7 +154,7 @@ fn a_try_that_fails_has_released_its_members_on_a_distant_server() {
         let _slow = distant.impair(Effect::Delay(millis(2600)));
         stopped.servers[0].set_paused(true);
         let multi = MultiLock::of([distant.client.mutex("a"), stopped.client().mutex("b")]);
-        assert!(multi.try_lock().await.is_err());
+        assert!(multi.try_lock().await.optional().is_err());
         assert!(!observer.client().mutex("a").is_locked().await.unwrap());
     });
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, Error, Member, MultiLock, Wire};
+use leasehold_sim::{Client, Error, Member, MultiLock, OptionalExtension, Wire};
 
 use super::support::{App, millis, secs};
 use crate::world::deployment::{Deployment, Topology};
@@ -47,7 +47,7 @@ fn five_hundred_free_members_of_any_kind_take_a_few_round_trips() {
             let _distant = app.impair(Effect::Delay(ROUND_TRIP));
             let locks = MultiLock::of(names(500).map(|name| member(&app.client, &name)));
             let started = now();
-            let guard = locks.try_lock().await.unwrap().unwrap();
+            let guard = locks.try_lock().await.unwrap();
             let elapsed = now() - started;
             assert!(elapsed <= ROUND_TRIP * 10, "kind {index}: {elapsed:?}");
             guard.release().await.unwrap();
@@ -82,7 +82,7 @@ fn a_member_that_was_busy_does_not_slow_the_later_rounds() {
                 elapsed < millis(300) + ROUND_TRIP * 15,
                 "{busy}: {elapsed:?}"
             );
-            guard.unwrap().unwrap().release().await.unwrap();
+            guard.unwrap().release().await.unwrap();
         }
     });
 }
@@ -149,7 +149,7 @@ fn a_busy_member_ends_a_try_although_a_later_store_is_silent() {
         let locks = MultiLock::of([a, a2, b, far.client.mutex("z")]);
         let silence = far.impair(Effect::Silence);
         let started = now();
-        assert!(locks.try_lock().await.unwrap().is_none());
+        assert!(locks.try_lock().await.optional().unwrap().is_none());
         assert!(now() - started < millis(300));
         assert!(!up.has_key("a").await);
         drop(silence);
@@ -214,6 +214,6 @@ fn one_of_two_tries_that_split_their_members_wins() {
             callers.push((locks, apps[1 - caller].impair(Effect::Delay(ROUND_TRIP))));
         }
         let (one, two) = tokio::join!(callers[0].0.try_lock(), callers[1].0.try_lock());
-        assert!(one.unwrap().is_some() && two.unwrap().is_none());
+        assert!(one.optional().unwrap().is_some() && two.optional().unwrap().is_none());
     });
 }

@@ -53,15 +53,9 @@ async fn run(case: Case, servers: &Deployment) {
         .campaign("value")
         .await
         .unwrap();
-    let (_, run) = app
-        .client
-        .job("job", secs(1))
-        .try_start()
-        .await
-        .unwrap()
-        .unwrap();
+    let (_, run) = app.client.job("job", secs(1)).try_start().await.unwrap();
     let reader = app.client.rw_lock("prices").read().await.unwrap();
-    let writer = reader.try_upgrade().await.unwrap().unwrap();
+    let writer = reader.try_upgrade().await.unwrap();
     sleep(case.age).await;
 
     let () = copy.query(&["REPLICAOF", "NO", "ONE"]).await;

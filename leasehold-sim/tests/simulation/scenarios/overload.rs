@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use leasehold_sim::sim::time::{now, sleep, timeout};
-use leasehold_sim::{Client, MutexGuard, Result};
+use leasehold_sim::{Client, MutexGuard, OptionalExtension, Result};
 use tokio::task::JoinSet;
 
 use super::support::{App, millis, secs};
@@ -46,7 +46,12 @@ impl Case {
     async fn lock(self, client: Client, name: String) -> Result<MutexGuard> {
         match self.call {
             Call::Lock => client.mutex(&name).lock().await,
-            Call::TryLock => client.mutex(&name).try_lock().await.map(Option::unwrap),
+            Call::TryLock => client
+                .mutex(&name)
+                .try_lock()
+                .await
+                .optional()
+                .map(Option::unwrap),
             Call::FairLock => client.fair_mutex(&name).lock().await,
         }
     }
@@ -160,6 +165,6 @@ fn an_acquire_does_not_pass_a_force_unlock_during_an_overload() {
         let (backlog, _, (was_locked, guard)) = tokio::join!(backlog, patient, calls);
         assert!(backlog.iter().any(Option::is_none), "no call timed out");
         assert!(!was_locked.unwrap());
-        guard.unwrap().unwrap().release().await.unwrap();
+        guard.unwrap().release().await.unwrap();
     });
 }

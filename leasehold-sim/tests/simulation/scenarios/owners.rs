@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use leasehold_sim::sim::socket::ConnectionId;
 use leasehold_sim::sim::time::{now, sleep, timeout};
-use leasehold_sim::{Client, Error, Owner};
+use leasehold_sim::{Client, Error, OptionalExtension, Owner};
 
 use super::support::{App, millis, secs};
 use crate::world::link::{Effect, Scope};
@@ -42,7 +42,7 @@ fn a_read_beside_a_pending_write_succeeds() {
         let (_, app, owner) = start().await;
         let lock = app.client.rw_lock("x").owner(&owner);
         let (writer, reader) = tokio::join!(lock.write(), lock.try_read());
-        drop((writer.unwrap(), reader.unwrap().unwrap()));
+        drop((writer.unwrap(), reader.unwrap()));
     });
 }
 
@@ -66,7 +66,7 @@ fn a_call_beside_a_release_that_is_sent_again_succeeds() {
         let guard = lock.write().await.unwrap();
         let (released, next) = tokio::join!(guard.release(), lock.try_write());
         released.unwrap();
-        assert!(next.unwrap().is_some());
+        assert!(next.optional().unwrap().is_some());
     });
 }
 
@@ -84,7 +84,7 @@ fn a_call_succeeds_after_another_has_lost_its_grant() {
             wire::cut(Scope::Connection(connection));
             // The first call backs off.
             assert!(timeout(millis(1), &mut first).await.is_none());
-            let second = sibling.try_lock().await.unwrap().unwrap();
+            let second = sibling.try_lock().await.unwrap();
             assert_eq!(first.await.unwrap().hold_id(), second.hold_id());
             assert_ne!(second.token(), earlier);
         }
@@ -106,7 +106,7 @@ fn a_fair_try_lock_has_the_place_of_its_waiting_owner() {
         let sibling = mutex.clone().ttl(secs(9));
         assert!(sibling.try_lock().now_or_never().is_none());
         drop(holder);
-        let guard = sibling.try_lock().await.unwrap().unwrap();
+        let guard = sibling.try_lock().await.unwrap();
         assert_eq!(waiting.await.unwrap().hold_id(), guard.hold_id());
     });
 }
@@ -126,7 +126,7 @@ fn a_late_acquire_that_cannot_be_killed_is_released_again() {
         wire::resume(old);
         sleep(millis(1)).await;
         assert!(server.has_key("x").await);
-        assert!(mutex.try_lock().await.unwrap().is_some());
+        assert!(mutex.try_lock().await.optional().unwrap().is_some());
     });
 }
 
@@ -138,7 +138,7 @@ fn calls_that_are_no_longer_polled_block_no_sibling() {
         let started = now();
         let mut acquires = pin!(join_all((0..20).map(|_| lock.read())));
         assert!(acquires.as_mut().now_or_never().is_none());
-        let guard = lock.try_write().await.unwrap().unwrap();
+        let guard = lock.try_write().await.unwrap();
 
         let mut reentry = pin!(lock.write());
         assert!(reentry.as_mut().now_or_never().is_none());
@@ -146,13 +146,7 @@ fn calls_that_are_no_longer_polled_block_no_sibling() {
 
         let mut release = pin!(guard.release());
         assert!(release.as_mut().now_or_never().is_none());
-        lock.try_write()
-            .await
-            .unwrap()
-            .unwrap()
-            .release()
-            .await
-            .unwrap();
+        lock.try_write().await.unwrap().release().await.unwrap();
         assert!(now() - started < secs(1));
         assert!(!server.has_key("x").await);
 
@@ -173,7 +167,11 @@ fn waiters_share_their_requests_even_if_the_first_is_no_longer_polled() {
         assert!(timeout(millis(10), &mut first).await.is_none());
         let _distance = app.impair(Effect::Delay(millis(50)));
         let results = join_all((0..200).map(|_| mutex.try_lock_for(secs(1)))).await;
-        assert!(results.iter().all(|result| matches!(result, Ok(None))));
+        assert!(
+            results
+                .iter()
+                .all(|result| matches!(result, Err(Error::Busy)))
+        );
         let release = async {
             sleep(secs(1)).await;
             drop(holder);
@@ -193,7 +191,7 @@ fn a_read_beside_a_waiting_writer_with_preference_returns() {
         let _waiting = app.host.spawn(async move { writer.write().await });
         sleep(millis(10)).await;
         let result = timeout(millis(10), lock.try_read()).await;
-        assert!(matches!(result, Some(Ok(None))), "{result:?}");
+        assert!(matches!(result, Some(Err(Error::Busy))), "{result:?}");
     });
 }
 
@@ -205,8 +203,23 @@ fn a_preference_ends_with_its_writer() {
         let lock = app.client.rw_lock("x").owner(&owner);
         let preferring = lock.clone().prefer_writers();
         let _waiting = app.host.spawn(async move { lock.write().await });
-        assert!(preferring.try_write_for(secs(1)).await.unwrap().is_none());
-        assert!(app.client.rw_lock("x").try_read().await.unwrap().is_some());
+        assert!(
+            preferring
+                .try_write_for(secs(1))
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
+        assert!(
+            app.client
+                .rw_lock("x")
+                .try_read()
+                .await
+                .optional()
+                .unwrap()
+                .is_some()
+        );
     });
 }
 
@@ -226,7 +239,10 @@ fn a_release_that_is_polled_late_reports_only_a_real_loss() {
             if is_lost {
                 _successor = Some(app.client.rw_lock("x").write().await.unwrap());
             }
-            assert_eq!(lock.try_write().await.unwrap().is_none(), is_lost);
+            assert_eq!(
+                lock.try_write().await.optional().unwrap().is_none(),
+                is_lost
+            );
             sleep(secs(1)).await;
             assert_eq!(release.await.is_err(), is_lost);
         }
@@ -260,7 +276,7 @@ fn assert_all_succeed_if_polled_every(interval: Duration) {
             let mut call = pin!(mutex.try_lock());
             loop {
                 if let Some(result) = call.as_mut().now_or_never() {
-                    return result.unwrap().unwrap();
+                    return result.unwrap();
                 }
                 sleep(interval).await;
             }
@@ -286,7 +302,7 @@ fn a_long_queue_of_reentries_is_no_outage() {
         let mutex = app.client.mutex("x").owner(&owner);
         let _distance = app.impair(Effect::Delay(millis(20)));
         let results = join_all((0..200).map(|_| mutex.try_lock_for(millis(500)))).await;
-        assert!(results.iter().all(|result| matches!(result, Ok(Some(_)))));
+        assert!(results.iter().all(|result| result.is_ok()));
     });
 }
 
@@ -297,7 +313,14 @@ fn a_long_queue_that_is_no_longer_polled_is_no_outage() {
         let mutex = app.client.mutex("x").owner(&owner);
         let mut calls: Vec<_> = (0..700).map(|_| Box::pin(mutex.lock())).collect();
         assert!(calls.iter_mut().all(|call| call.now_or_never().is_none()));
-        assert!(mutex.try_lock_for(millis(500)).await.unwrap().is_some());
+        assert!(
+            mutex
+                .try_lock_for(millis(500))
+                .await
+                .optional()
+                .unwrap()
+                .is_some()
+        );
     });
 }
 
@@ -310,7 +333,7 @@ fn a_sibling_that_stalls_again_and_again_delays_a_call_for_a_bounded_time() {
         for _ in 0..12 {
             assert!(stalling.as_mut().now_or_never().is_none());
             let result = timeout(secs(21), mutex.try_lock()).await;
-            assert!(matches!(result, Some(Ok(Some(_)))), "{result:?}");
+            assert!(matches!(result, Some(Ok(_))), "{result:?}");
         }
         drop(stalling.await.unwrap());
     });

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, Error};
+use leasehold_sim::{Client, Error, OptionalExtension};
 
 use super::support::{App, millis, secs};
 use crate::world::runner::simulate;
@@ -60,7 +60,7 @@ fn each_of_several_calls_fails_at_its_own_deadline() {
                 let mutex = app.client.mutex(&format!("{index}"));
                 calls.push(app.host.spawn(async move {
                     let started = now();
-                    (mutex.try_lock().await.map(drop), now() - started)
+                    (mutex.try_lock().await.optional().map(drop), now() - started)
                 }));
                 sleep(millis(330)).await;
             }

@@ -1,7 +1,7 @@
 //! What waiting for every replica protects against, and what it does not.
 
 use leasehold_sim::sim::time::sleep;
-use leasehold_sim::{Client, ClientBuilder, Mutex, MutexGuard};
+use leasehold_sim::{Client, ClientBuilder, Mutex, MutexGuard, OptionalExtension};
 
 use super::support::{App, millis, secs};
 use crate::world::deployment::{Deployment, Topology};
@@ -68,7 +68,10 @@ fn fixed(app: &App, name: &str) -> Mutex {
 
 /// Waits for the lock of `held`. Returns `true` if the rival acquires it while that is valid.
 async fn overlaps(rival: &App, held: &MutexGuard) -> bool {
-    let taken = fixed(rival, held.name()).try_lock_for(secs(45)).await;
+    let taken = fixed(rival, held.name())
+        .try_lock_for(secs(45))
+        .await
+        .optional();
     if taken.unwrap().is_none() {
         assert!(held.is_held(), "nobody holds the lock");
         return false;
@@ -96,13 +99,24 @@ async fn has_two_holders(topology: Topology, fault: Fault, builder: ClientBuilde
     // The replica receives neither lock. A master that hangs reads the second request afterwards.
     let acquire = async |name, delay| {
         sleep(millis(delay)).await;
-        fixed(holder, name).try_lock().await.ok().flatten()
+        fixed(holder, name)
+            .try_lock()
+            .await
+            .optional()
+            .ok()
+            .flatten()
     };
     let take_over = async {
         sleep(millis(100)).await;
         old.set_paused(fault == Fault::Hang);
         servers.promote(new).await;
-        let take = async |name| fixed(rival, name).try_lock_for(secs(20)).await.unwrap();
+        let take = async |name| {
+            fixed(rival, name)
+                .try_lock_for(secs(20))
+                .await
+                .optional()
+                .unwrap()
+        };
         let take_both = async {
             let taken = tokio::join!(take("{x}:early"), take("{x}:late"));
             old.set_paused(false);

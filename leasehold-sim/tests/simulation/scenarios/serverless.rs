@@ -4,7 +4,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, ClientBuilder};
+use leasehold_sim::{Client, ClientBuilder, OptionalExtension};
 
 use super::support::{App, eventually, millis, secs};
 use crate::world::deployment::{Deployment, Topology};
@@ -43,7 +43,7 @@ async fn failures_after_a_thaw(builder: ClientBuilder) -> usize {
 
     let requests = app.host.spawn(async move {
         let mut failures = 0;
-        while mutex.try_lock_for(secs(2)).await.is_err() {
+        while mutex.try_lock_for(secs(2)).await.optional().is_err() {
             failures += 1;
         }
         failures
@@ -98,7 +98,7 @@ async fn acquires_with_lag(builder: ClientBuilder, lag: Duration) -> bool {
             sleep(millis(50)).await;
         }
     }));
-    app.client.mutex("x").try_lock().await.is_ok()
+    app.client.mutex("x").try_lock().await.optional().is_ok()
 }
 
 #[test]
@@ -298,7 +298,7 @@ async fn keeps_lock_through_a_stall(max_clients: usize) -> bool {
         hosts.push(other.host);
         drop(other.host.spawn(async move {
             loop {
-                let _ = other.client.mutex("other").try_lock().await;
+                let _ = other.client.mutex("other").try_lock().await.optional();
                 sleep(millis(500)).await;
             }
         }));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use leasehold_sim::sim::time::{now, sleep, timeout};
-use leasehold_sim::{Client, Mutex, RedLock};
+use leasehold_sim::{Client, Mutex, OptionalExtension, RedLock};
 use tokio::task::JoinSet;
 
 use super::calls::{Call, Kind, Limit, Process, ROUND_TRIP, TTL, poll_once, poll_slowly};
@@ -76,7 +76,7 @@ fn a_slow_caller_outlasts_the_further_commands_of_its_request() {
         // Each reply is read after the call timeout: a missing script, the grant, and that of `WAIT`.
         let slow = poll_slowly(Box::pin(mutex.try_lock()), Duration::ZERO, secs(6));
         let guard = timeout(secs(25), slow).await.unwrap().unwrap();
-        assert!(guard.unwrap().is_held());
+        assert!(guard.is_held());
     });
 }
 
@@ -236,7 +236,7 @@ async fn count_timeouts<F: Future + Unpin>(mutex: &Mutex, start: impl Fn() -> F)
                 () = sleep((started + secs(call)).saturating_sub(now())) => break,
             }
         }
-        match mutex.try_lock_for(secs(5)).await.unwrap() {
+        match mutex.try_lock_for(secs(5)).await.optional().unwrap() {
             Some(_guard) => sleep(HANDLER_WORK).await,
             None => timeouts += 1,
         }

@@ -2,7 +2,7 @@
 
 use futures_util::future::try_join_all;
 use leasehold_sim::sim::time::{now, sleep, timeout};
-use leasehold_sim::{Client, Error};
+use leasehold_sim::{Client, Error, OptionalExtension};
 
 use super::support::{App, count_lost, eventually, millis, queue_up, secs};
 use crate::world::deployment::{Deployment, Topology};
@@ -99,6 +99,7 @@ fn a_reply_that_takes_longer_than_the_response_timeout_counts() {
                 .mutex("lock:a")
                 .try_lock()
                 .await
+                .optional()
                 .unwrap()
                 .is_some()
         );
@@ -179,7 +180,7 @@ fn a_client_never_reports_its_own_released_lock_as_busy() {
         let guard = lock.write().await.unwrap();
         let _link = app.impair(Effect::Delay(millis(600)));
         drop(guard);
-        let result = lock.try_write_for(secs(0)).await;
+        let result = lock.try_write_for(secs(0)).await.optional();
         assert!(
             matches!(result, Ok(Some(_)) | Err(Error::Timeout(_))),
             "{result:?}"

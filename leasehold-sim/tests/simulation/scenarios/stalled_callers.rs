@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{join_all, try_join_all};
+use leasehold_sim::OptionalExtension;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 
 use super::calls::{Call, Kind, Process, ROUND_TRIP, TTL, poll_once, poll_slowly};
@@ -88,7 +89,13 @@ fn a_job_that_stalls_before_its_run_is_run_by_another_replica() {
     simulate(async {
         let (process, other) = Process::pair().await;
         let job = |process: &Process, name: &str| process.client().job(name, secs(365 * 86_400));
-        drop(job(&process, "scripts").try_start().await.unwrap());
+        drop(
+            job(&process, "scripts")
+                .try_start()
+                .await
+                .optional()
+                .unwrap(),
+        );
         // The call reads, acquires, reads again and claims.
         for round_trips in 0..4 {
             let name = &format!("job:{round_trips}");
@@ -97,9 +104,9 @@ fn a_job_that_stalls_before_its_run_is_run_by_another_replica() {
             let time = ROUND_TRIP * round_trips + ROUND_TRIP / 2;
             assert!(timeout(time, &mut stalled).await.is_none(), "{name}");
             sleep(TTL + secs(1)).await;
-            let started = second.try_start().await.unwrap();
-            assert!(started.is_ok(), "{name}");
-            assert!(stalled.await.unwrap().is_err(), "{name}");
+            let started = second.try_start().await.optional().unwrap();
+            assert!(started.is_some(), "{name}");
+            assert!(stalled.await.optional().unwrap().is_none(), "{name}");
         }
     });
 }
@@ -188,14 +195,14 @@ fn a_stalled_call_loses_no_permit_without_a_lease() {
         let semaphore = process.client().semaphore("x");
         semaphore.try_set_permits(3).await.unwrap();
         // This loads the script.
-        assert!(semaphore.try_acquire().await.unwrap());
+        assert!(semaphore.try_acquire().await.optional().unwrap().is_some());
         let mut waiting = Box::pin(semaphore.try_acquire_for(secs(1)));
         let mut trying = Box::pin(semaphore.try_acquire());
         poll_once(&mut waiting).await;
         poll_once(&mut trying).await;
         // The store has forgotten both requests by then.
         sleep(secs(120)).await;
-        assert!(waiting.await.unwrap());
+        waiting.await.unwrap();
         drop(trying);
         sleep(secs(1)).await;
         assert_eq!(semaphore.available_permits().await.unwrap(), 1);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_sim::sim::time::{now, sleep, timeout};
 use leasehold_sim::sim::{Host, Suspension};
-use leasehold_sim::{Client, ClientBuilder, Mutex, Result};
+use leasehold_sim::{Client, ClientBuilder, Mutex, OptionalExtension, Result};
 
 use super::support::{App, millis, secs};
 use crate::world::link::{Effect, Scope};
@@ -77,7 +77,7 @@ fn a_stop_does_not_count_if_the_caller_wakes_before_the_renewal_thread() {
 #[test]
 fn a_timed_wait_keeps_its_deadline_through_a_stop() {
     simulate(async {
-        let call = async |mutex: Mutex| mutex.try_lock_for(secs(30)).await.map(drop);
+        let call = async |mutex: Mutex| mutex.try_lock_for(secs(30)).await.optional().map(drop);
         let (result, time) = resume(Client::builder(), call, stop).await;
         assert!(result.unwrap_err().is_retryable());
         assert!(time < millis(1100), "{time:?}");

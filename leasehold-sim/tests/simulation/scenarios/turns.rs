@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Backoff, Client, Result, Wait, Wire};
+use leasehold_sim::{Backoff, Client, OptionalExtension, Result, Wait, Wire};
 
 use super::support::{millis, secs};
 use crate::world::link::{Effect, Scope};
@@ -330,7 +330,7 @@ fn assert_waiters_share_the_outage_of_a_peek(first_outage: Duration) {
             for _ in 0..2 {
                 lock.with(async |_| sleep(millis(100)).await).await.unwrap();
             }
-            let _held = lock.try_acquire().await.unwrap().unwrap();
+            let _held = lock.try_acquire().await.unwrap();
             // A message starts another peek.
             let silence = async {
                 sleep(millis(100)).await;
@@ -372,7 +372,7 @@ fn yielding_does_not_make_an_owner_find_its_own_hold_busy() {
                 // Some calls acquire or time out while another one pauses or peeks.
                 let call = async |_| {
                     sleep(random_time([0, 0, 30])).await;
-                    let result = lock.try_lock_for(random_time([0, 10, 60])).await;
+                    let result = lock.try_lock_for(random_time([0, 10, 60])).await.optional();
                     let guard = result.unwrap().expect("no other owner uses the lock");
                     sleep(random_time([0, 10, 60])).await;
                     if fastrand::bool() {

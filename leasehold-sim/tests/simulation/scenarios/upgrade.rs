@@ -1,8 +1,8 @@
 //! The upgrade of a read lock, beside crashed readers and waiting writers.
 
 use futures_util::future::try_join_all;
-use leasehold_sim::Client;
 use leasehold_sim::sim::time::{sleep, timeout};
+use leasehold_sim::{Client, OptionalExtension};
 
 use super::support::{App, millis, secs};
 use crate::world::link::Effect;
@@ -24,9 +24,15 @@ fn only_a_live_reader_prevents_an_upgrade_however_many_have_expired() {
             let _long = lock.ttl(secs(10)).read().await.unwrap();
             wire::kill(crashing.host);
             sleep(secs(7)).await;
-            assert!(reader.try_upgrade().await.unwrap().is_none(), "{count}");
+            assert!(
+                reader.try_upgrade().await.optional().unwrap().is_none(),
+                "{count}"
+            );
             sleep(secs(7)).await;
-            assert!(reader.try_upgrade().await.unwrap().is_some(), "{count}");
+            assert!(
+                reader.try_upgrade().await.optional().unwrap().is_some(),
+                "{count}"
+            );
             // The mode, and this client's read hold. The write hold is released.
             sleep(secs(1)).await;
             assert_eq!(server.query::<u32>(&["HLEN", &name]).await, 2);
@@ -55,12 +61,18 @@ fn a_canceled_upgrade_beside_a_refused_writer_keeps_the_read_lock() {
                 require_replicas("0").await;
                 assert!(timeout(millis(5), reader.try_upgrade()).await.is_none());
                 sleep(millis(50)).await;
-                let rival = rival.client.rw_lock("x").try_write().await.unwrap();
+                let rival = rival
+                    .client
+                    .rw_lock("x")
+                    .try_write()
+                    .await
+                    .optional()
+                    .unwrap();
                 assert!(rival.is_none(), "two holders after {refusal:?}");
             };
             let preferred = lock.prefer_writers();
             let (writer, ()) = tokio::join!(preferred.try_write_for(secs(5)), upgrade);
-            assert!(writer.unwrap().is_none());
+            assert!(writer.optional().unwrap().is_none());
             reader.release().await.unwrap();
         }
     });

@@ -4,7 +4,7 @@
 
 use leasehold_sim::sim::time::timeout;
 use leasehold_sim::testing::deadline;
-use leasehold_sim::{Result, RwLock, WriteGuard};
+use leasehold_sim::{OptionalExtension, Result, RwLock, WriteGuard};
 use leasehold_test::history::EventKind;
 use leasehold_test::history::event::{ANY, nanos};
 
@@ -56,8 +56,16 @@ pub(super) async fn cycle(worker: &Worker) {
 /// Replaces `writer` with another guard. `reentrant` is its lock, if that has an owner.
 async fn convert(reentrant: Option<&RwLock>, writer: WriteGuard) -> Result<Option<Held>> {
     Ok(match (reentrant, fastrand::u32(..3)) {
-        (Some(lock), 0) => lock.try_read().await?.map(|guard| Held::of(guard, ANY)),
-        (Some(lock), 1) => lock.try_write().await?.map(|guard| Held::of(guard, 1)),
+        (Some(lock), 0) => lock
+            .try_read()
+            .await
+            .optional()?
+            .map(|guard| Held::of(guard, ANY)),
+        (Some(lock), 1) => lock
+            .try_write()
+            .await
+            .optional()?
+            .map(|guard| Held::of(guard, 1)),
         _ => Some(Held::of(writer.downgrade().await?, ANY)),
     })
 }

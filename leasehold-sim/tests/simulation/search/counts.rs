@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep, timeout};
-use leasehold_sim::{Client, Result, RunOutcome};
+use leasehold_sim::{Client, OptionalExtension, Result, RunOutcome};
 use leasehold_test::history::EventKind;
 
 use super::draw::any_scale;
@@ -108,7 +108,7 @@ pub(super) async fn use_semaphore(worker: &Worker) {
         let caller = Caller::new(worker, &call, Method::TryFor(wait), None);
         tokio::select! {
             biased;
-            result = caller.poll(semaphore.try_acquire_for(wait)) => result,
+            result = caller.poll(semaphore.try_acquire_for(wait)) => Ok(result.optional()?.is_some()),
             never = watch_permits(worker, &call), if has_stalls && !worker.may_stall() => match never {},
         }
     };
@@ -169,7 +169,8 @@ pub(super) async fn run_job(worker: &Worker) {
     let job = worker.client().job(&name(Work::Job), JOB_PERIOD);
     let call = Call::start(vec![name(Work::Job)]);
     let caller = Caller::new(worker, &call, Method::Try, None);
-    let Some(Ok((run, guard))) = caller.attempt(caller.poll(job.try_start())).await else {
+    let start = async { job.try_start().await.optional() };
+    let Some(Some((run, guard))) = caller.attempt(caller.poll(start)).await else {
         return;
     };
     let earlier = worker

@@ -9,7 +9,9 @@ use leasehold_sim::guard::{Guard, Side};
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 use leasehold_sim::testing::deadline;
-use leasehold_sim::{Error, HoldId, Lease, LeaseState, Loss, MultiLock, RedLock, Result};
+use leasehold_sim::{
+    Error, HoldId, Lease, LeaseState, Loss, MultiLock, OptionalExtension, RedLock, Result,
+};
 use leasehold_test::history::EventKind;
 use leasehold_test::history::event::{ANY, nanos};
 
@@ -84,8 +86,8 @@ macro_rules! acquire {
         let call = async {
             match $caller.method {
                 Method::Wait => handle.$wait($($value)?).await.map(Some),
-                Method::Try => handle.$try($($value)?).await,
-                Method::TryFor(wait) => handle.$try_for($($value,)? wait).await,
+                Method::Try => handle.$try($($value)?).await.optional(),
+                Method::TryFor(wait) => handle.$try_for($($value,)? wait).await.optional(),
             }
         };
         let Some(guard) = $caller.poll(Box::pin(call)).await? else { return Ok(None) };
@@ -310,7 +312,7 @@ async fn read_or_write(caller: &Caller<'_>, name: &str) -> Result<Option<Held>> 
     }
     caller.set_role(Role::Reader);
     let reader = acquire!(caller, lock, read, try_read, try_read_for);
-    if converts && let Some(writer) = reader.try_upgrade().await? {
+    if converts && let Some(writer) = reader.try_upgrade().await.optional()? {
         return Ok(Some(Held::of(writer, 1)));
     }
     Ok(Some(Held::of(reader, ANY)))

@@ -11,7 +11,7 @@ use futures_util::future::{BoxFuture, join_all};
 use leasehold_sim::guard::{Guard, Side};
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Error, HoldId, Lease, Member, MultiLock, Owner, Result};
+use leasehold_sim::{Error, HoldId, Lease, Member, MultiLock, OptionalExtension, Owner, Result};
 
 use super::draw::{any_scale, one_in, one_of};
 use super::journal::{AnomalyKind, Call, report};

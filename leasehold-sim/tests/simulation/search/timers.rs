@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::sleep;
-use leasehold_sim::{Client, RedLock, Wire};
+use leasehold_sim::{Client, OptionalExtension, RedLock, Wire};
 
 use super::draw::{any_scale, one_in, one_of, up_to};
 use crate::world::link::{Effect, Scope};
@@ -100,7 +100,7 @@ impl Caller {
         let work = plan.work();
         let call = self.host.spawn(async move {
             sleep(delay).await;
-            let Some(guard) = lock.try_lock().await? else {
+            let Some(guard) = lock.try_lock().await.optional()? else {
                 return Ok(false);
             };
             sleep(work).await;

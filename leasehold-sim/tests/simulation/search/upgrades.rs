@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::sleep;
-use leasehold_sim::{Owner, ReadGuard, RwLock};
+use leasehold_sim::{OptionalExtension, Owner, ReadGuard, RwLock};
 
 use super::draw::{any_scale, one_in};
 use super::journal::{AnomalyKind, Call, report};
@@ -46,7 +46,8 @@ async fn wait_as_writer(worker: &Worker, name: &str, mut lock: RwLock) {
     }
     for _ in 0..3 {
         pause().await;
-        let write = lock.try_write_for(any_scale(Duration::from_secs(1), 4));
+        let wait = any_scale(Duration::from_secs(1), 4);
+        let write = async { lock.try_write_for(wait).await.optional() };
         let call = Call::start(vec![name.to_owned()]);
         // It gets a guard if it can re-enter the write lock of an upgrade.
         let _guard = worker.attempt(&call, write).await;
@@ -55,10 +56,11 @@ async fn wait_as_writer(worker: &Worker, name: &str, mut lock: RwLock) {
 
 async fn upgrade(worker: &Worker, name: &str, reader: &ReadGuard) {
     let call = Call::start(vec![name.to_owned()]);
+    let upgrade = async { reader.try_upgrade().await.optional() };
     let result = if !one_in(4) {
-        attempt_for(Some(Duration::ZERO), &call, reader.try_upgrade()).await
+        attempt_for(Some(Duration::ZERO), &call, upgrade).await
     } else {
-        worker.attempt(&call, reader.try_upgrade()).await
+        worker.attempt(&call, upgrade).await
     };
     if let Some(None) = result {
         let since = call.started.saturating_sub(worker.plan().longest_ttl());

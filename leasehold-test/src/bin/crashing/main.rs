@@ -68,7 +68,7 @@ async fn execute(clients: &[Client], command: &str, name: &str) -> Result<()> {
                 .await?,
         ),
         "value" => keep(client.value_mutex(name).lock().await?),
-        "job" => keep(client.job(name, LONG).try_start().await?.unwrap()),
+        "job" => keep(client.job(name, LONG).try_start().await?),
         "leader" => keep(client.election(name).campaign("").await?),
         "red_lock" => {
             let lock = RedLock::new(clients, name).longest_lease(LONG);
@@ -80,7 +80,7 @@ async fn execute(clients: &[Client], command: &str, name: &str) -> Result<()> {
         }
         "upgraded" => {
             let reader = rw_lock.read().await?;
-            keep((reader.try_upgrade().await?.unwrap(), reader));
+            keep((reader.try_upgrade().await?, reader));
         }
         "fixed" => keep(mutex.fixed_lease(LONG).lock().await?),
         "min_hold" => keep(mutex.min_hold(LONG).lock().await?),

@@ -3,7 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use leasehold::{Backoff, Client, Error, Owner, Result, Wait, Wire};
+use leasehold::{Backoff, Client, Error, OptionalExtension, Owner, Result, Wait, Wire};
 use serde_json::{Value, json};
 
 use crate::counts;
@@ -26,14 +26,15 @@ pub(crate) struct Actor {
 async fn acquire<G>(
     wait: Option<Duration>,
     lock: impl Future<Output = Result<G>>,
-    try_once: impl Future<Output = Result<Option<G>>>,
-    try_for: impl Future<Output = Result<Option<G>>>,
+    try_once: impl Future<Output = Result<G>>,
+    try_for: impl Future<Output = Result<G>>,
 ) -> Result<Option<G>> {
     match wait {
-        None => lock.await.map(Some),
+        None => lock.await,
         Some(Duration::ZERO) => try_once.await,
         Some(_) => try_for.await,
     }
+    .optional()
 }
 
 /// Acquires a lock with the request's lease and wait time, given its three acquire methods.
@@ -129,11 +130,11 @@ impl Actor {
                 let semaphore = client.semaphore(name);
                 let wait = request.wait();
                 let acquired = match wait {
-                    None => semaphore.acquire().await.map(|()| true),
-                    Some(Duration::ZERO) => semaphore.try_acquire().await,
-                    Some(wait) => semaphore.try_acquire_for(wait).await,
+                    None => semaphore.acquire().await.map(Some),
+                    Some(Duration::ZERO) => semaphore.try_acquire().await.optional(),
+                    Some(wait) => semaphore.try_acquire_for(wait).await.optional(),
                 };
-                acquired?.then(|| Held::Unleased(semaphore))
+                acquired?.map(|()| Held::Unleased(semaphore))
             }
             kind => return Err(format!("unsupported: lock on {kind}").into()),
         })

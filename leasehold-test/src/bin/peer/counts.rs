@@ -1,6 +1,6 @@
 //! Requests on objects without an owner: semaphores, latches and counters.
 
-use leasehold::Client;
+use leasehold::{Client, OptionalExtension};
 use serde_json::Value;
 
 use crate::request::{Failure, Request};
@@ -33,7 +33,7 @@ pub(crate) async fn serve(client: &Client, request: &Request) -> Result<Value, F
                 latch.wait().await?;
                 true.into()
             }
-            Some(wait) => latch.try_wait_for(wait).await?.into(),
+            Some(wait) => latch.try_wait_for(wait).await.optional()?.is_some().into(),
         },
         ("counter", "set") => {
             counter.store(request.number()?).await?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold::fair::Order;
 use leasehold::guard::{Guard, Leased, Reading, Side, Writing};
-use leasehold::{Mutex, PermitSemaphore, Result, RwLock, Token, guard, testing};
+use leasehold::{Mutex, OptionalExtension, PermitSemaphore, Result, RwLock, Token, guard, testing};
 use leasehold_test::Random;
 use leasehold_test::history::event::{ANY, nanos};
 use leasehold_test::history::{EventKind, Log};
@@ -59,12 +59,12 @@ macro_rules! impl_lockable {
 
             async fn try_once(&self) -> Result<Option<Guard<$side>>> {
                 let $this = self;
-                $inner.$try_once().await
+                $inner.$try_once().await.optional()
             }
 
             async fn try_for(&self, wait: Duration) -> Result<Option<Guard<$side>>> {
                 let $this = self;
-                $inner.$try_for(wait).await
+                $inner.$try_for(wait).await.optional()
             }
         }
     )*};

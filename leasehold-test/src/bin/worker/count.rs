@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Result};
+use leasehold::{Client, OptionalExtension, Result};
 use leasehold_test::Random;
 use leasehold_test::history::EventKind;
 use leasehold_test::worker::{LATCH, SEMAPHORE};
@@ -73,18 +73,21 @@ pub(crate) async fn permits(client: &Client, call: &Call, random: &mut Random) {
     }
     let mut change = Change::begin(call, -delta, 0);
     let acquired = match random.between(0, 3) {
-        0 => semaphore.try_acquire_many(permits).await,
+        0 => semaphore.try_acquire_many(permits).await.optional(),
         1 => {
             // A shorter timeout could expire before the first reply, which is an error.
             let wait = Duration::from_secs(1);
-            semaphore.try_acquire_many_for(permits, wait).await
+            semaphore
+                .try_acquire_many_for(permits, wait)
+                .await
+                .optional()
         }
         _ => match timeout(cancel_after, semaphore.acquire_many(permits)).await {
-            Ok(acquired) => acquired.map(|()| true),
+            Ok(acquired) => acquired.map(Some),
             Err(_) => return,
         },
     };
-    change.complete(acquired.map(|acquired| if acquired { -delta } else { 0 }));
+    change.complete(acquired.map(|acquired| acquired.map_or(0, |()| -delta)));
 }
 
 /// Counts down a latch that never reaches zero.

@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold::guard::{Guard, Side};
-use leasehold::{Backoff, Client, Error, Mutex, Owner, RwLock, Token, Wait, Wire, testing};
+use leasehold::{
+    Backoff, Client, Error, Mutex, OptionalExtension, Owner, RwLock, Token, Wait, Wire, testing,
+};
 use leasehold_test::Random;
 use leasehold_test::history::event::nanos;
 use leasehold_test::history::{EventKind, Log};
@@ -180,7 +182,7 @@ impl Work {
             call: &writing,
         };
         sleep(self.work_duration(random)).await;
-        let reader = lock.try_read().await;
+        let reader = lock.try_read().await.optional();
         writer.release(random).await;
         match reader {
             Ok(Some(reader)) => {
@@ -211,7 +213,7 @@ impl Work {
         let names = *random.one_of(&[[UNFENCED, PAIR], [PAIR, UNFENCED]]);
         let both = self.client.multi_lock(names).ttl(self.plan.ttl);
         let wait = Duration::from_millis(random.between(100, 1_000));
-        let Ok(Some(guard)) = both.try_lock_for(wait).await else {
+        let Ok(Some(guard)) = both.try_lock_for(wait).await.optional() else {
             return;
         };
         let until = || nanos(testing::deadline(&guard.lease()));

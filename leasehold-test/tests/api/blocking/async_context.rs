@@ -4,8 +4,8 @@ use std::panic::{self, AssertUnwindSafe, Location, catch_unwind};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use leasehold::Memory;
 use leasehold::blocking::{Client, Interrupt};
+use leasehold::{Memory, OptionalExtension};
 use leasehold_test::{isolated, within_blocking};
 use tokio::runtime::Runtime;
 
@@ -160,7 +160,7 @@ fn a_memory_client_can_be_built_in_async_code_and_shares_its_store() {
         });
         let guard = threads.mutex("m").lock().unwrap();
         let mutex = threads.mutex("m");
-        let busy = runtime.block_on(async { tasks.mutex("m").try_lock().await });
+        let busy = runtime.block_on(async { tasks.mutex("m").try_lock().await.optional() });
         assert!(busy.unwrap().is_none());
         let held = runtime.block_on(async {
             let releasing = spawn(move || guard.release());

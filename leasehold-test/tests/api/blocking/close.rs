@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use leasehold::{Error, LeaseState};
+use leasehold::{Error, LeaseState, OptionalExtension};
 use leasehold_test::{PAST_TTL, TTL};
 
 use crate::blocking::on_all_stores;
@@ -122,8 +122,8 @@ fn calls_that_race_with_close_return_without_panicking(fixture: &Fixture) {
                     while open.load(Ordering::SeqCst) {
                         let call = match kind {
                             0 => mutex.lock().map(drop),
-                            1 => mutex.try_lock_for(WAIT_TIMEOUT).map(drop),
-                            2 => other.try_lock().map(drop),
+                            1 => mutex.try_lock_for(WAIT_TIMEOUT).optional().map(drop),
+                            2 => other.try_lock().optional().map(drop),
                             3 => other.with(|_| ()),
                             4 => mutex.status().map(drop),
                             _ => {
@@ -156,7 +156,7 @@ fn close_and_release_marks_holds_lost_and_unlocks(fixture: &Fixture) {
     a.close_and_release();
     assert!(watching.join());
     assert_eq!(guard.state(), LeaseState::Lost);
-    b.mutex("m").try_lock().unwrap().unwrap().release().unwrap();
+    b.mutex("m").try_lock().unwrap().release().unwrap();
 }
 
 fn a_hold_outlives_close_until_its_lease_expires(fixture: &Fixture) {

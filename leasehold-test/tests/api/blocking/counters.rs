@@ -1,7 +1,7 @@
 //! Semaphores, latches and counters in the blocking API.
 
-use leasehold::Error;
 use leasehold::blocking::Interrupt;
+use leasehold::{Error, OptionalExtension};
 use leasehold_test::timing::busy_timeout;
 
 use crate::blocking::on_all_stores;
@@ -19,11 +19,13 @@ fn a_thread_waits_for_a_permit(fixture: &Fixture) {
     let (a, b) = (fixture.client(), fixture.client());
     let semaphore = a.semaphore("s");
     assert!(semaphore.try_set_permits(1).unwrap());
-    assert!(semaphore.try_acquire().unwrap());
+    assert!(semaphore.try_acquire().optional().unwrap().is_some());
     assert!(
-        !semaphore
+        semaphore
             .try_acquire_for(busy_timeout(fixture.kind))
+            .optional()
             .unwrap()
+            .is_none()
     );
     let waiting = b.semaphore("s");
     let waiting = spawn(move || waiting.acquire().unwrap());
@@ -37,10 +39,10 @@ fn a_thread_waits_for_a_latch(fixture: &Fixture) {
     let (a, b) = (fixture.client(), fixture.client());
     a.latch("l").try_set(1).unwrap();
     let latch = b.latch("l");
-    let waiting = spawn(move || latch.try_wait_for(WAIT_TIMEOUT).unwrap());
+    let waiting = spawn(move || latch.try_wait_for(WAIT_TIMEOUT).optional().unwrap());
     assert!(waiting.join_timeout(QUIET_PERIOD).is_none());
     a.latch("l").count_down().unwrap();
-    assert!(waiting.join());
+    assert!(waiting.join().is_some());
 }
 
 fn an_interrupted_wait_acquires_no_permit(fixture: &Fixture) {
@@ -62,7 +64,9 @@ fn an_interrupted_wait_acquires_no_permit(fixture: &Fixture) {
     assert!(
         a.semaphore("s")
             .try_acquire_many_for(2, WAIT_TIMEOUT)
+            .optional()
             .unwrap()
+            .is_some()
     );
 }
 

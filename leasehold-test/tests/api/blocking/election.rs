@@ -1,7 +1,7 @@
 //! Leader election in the blocking API.
 
-use leasehold::Error;
 use leasehold::blocking::Interrupt;
+use leasehold::{Error, OptionalExtension};
 use leasehold_test::timing::busy_timeout;
 use leasehold_test::{LONG, TTL};
 
@@ -18,10 +18,10 @@ on_all_stores! {
 fn a_thread_is_elected_when_the_leader_resigns(fixture: &Fixture) {
     let one = fixture.client().election("x");
     let two = fixture.client().election("x");
-    let first = one.try_campaign("a").unwrap().unwrap();
-    assert!(two.try_campaign("b").unwrap().is_none());
+    let first = one.try_campaign("a").unwrap();
+    assert!(two.try_campaign("b").optional().unwrap().is_none());
     let timed = two.try_campaign_for("b", busy_timeout(fixture.kind));
-    assert!(timed.unwrap().is_none());
+    assert!(timed.optional().unwrap().is_none());
     let waiting = spawn(move || two.campaign("b").unwrap());
     assert!(waiting.join_timeout(QUIET_PERIOD).is_none());
     let term = first.term();

@@ -1,7 +1,7 @@
 //! Which waits an `Interrupt` aborts.
 
-use leasehold::Error;
 use leasehold::blocking::Interrupt;
+use leasehold::{Error, OptionalExtension};
 use leasehold_test::timing::{LEASE, busy_timeout};
 
 use crate::blocking::on_all_stores;
@@ -56,7 +56,7 @@ fn an_interrupted_wait_fails_and_holds_nothing(fixture: &Fixture) {
     assert!(begun.elapsed() < WAIT_TIMEOUT);
     guard.release().unwrap();
     eventually("the lock is free", || !a.mutex("m").is_locked().unwrap());
-    let next = a.mutex("m").try_lock_for(WAIT_TIMEOUT).unwrap().unwrap();
+    let next = a.mutex("m").try_lock_for(WAIT_TIMEOUT).unwrap();
     next.release().unwrap();
 }
 
@@ -79,7 +79,7 @@ fn a_multi_lock_wait_acquires_all_locks_or_fails(fixture: &Fixture) {
         "the waiter keeps waiting"
     );
     for name in ["m1", "m3"] {
-        let free = a.mutex(name).try_lock_for(WAIT_TIMEOUT).unwrap();
+        let free = a.mutex(name).try_lock_for(WAIT_TIMEOUT).optional().unwrap();
         free.expect("the lock is free").release().unwrap();
     }
     busy.release().unwrap();
@@ -110,7 +110,7 @@ fn a_timed_wait_can_be_interrupted(fixture: &Fixture) {
     let interrupt = Interrupt::new();
     let mutex = client.mutex("m");
     let busy = mutex.try_lock_for_interruptibly(busy_timeout(fixture.kind), &interrupt);
-    assert!(busy.unwrap().is_none());
+    assert!(busy.optional().unwrap().is_none());
     let signal = interrupt.clone();
     let waiting = spawn(move || mutex.try_lock_for_interruptibly(10 * WAIT_TIMEOUT, &signal));
     assert!(waiting.join_timeout(QUIET_PERIOD).is_none());
@@ -162,7 +162,7 @@ fn an_interruptible_lock_honors_its_fixed_lease(fixture: &Fixture) {
     let (a, b) = (fixture.client(), fixture.client());
     let leased = a.mutex("m").fixed_lease(LEASE);
     let guard = leased.lock_interruptibly(&Interrupt::new()).unwrap();
-    assert!(b.mutex("m").try_lock().unwrap().is_none());
+    assert!(b.mutex("m").try_lock().optional().unwrap().is_none());
     eventually("the lease expires", || !b.mutex("m").is_locked().unwrap());
     assert!(matches!(guard.release(), Err(Error::Lost(_))));
     // A fixed lease does not change how a wait is interrupted.

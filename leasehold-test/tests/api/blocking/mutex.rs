@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 
-use leasehold::{Backoff, Error, LeaseState, Wait};
+use leasehold::{Backoff, Error, LeaseState, OptionalExtension, Wait};
 use leasehold_test::timing::{LEASE, busy_timeout};
 use leasehold_test::{PAST_TTL, TTL};
 
@@ -37,9 +37,9 @@ fn two_clients_exclude_each_other(fixture: &Fixture) {
     let (a, b) = (fixture.client(), fixture.client());
     let guard = a.mutex("m").lock().unwrap();
     assert!(guard.is_held() && guard.state() == LeaseState::Held);
-    assert!(b.mutex("m").try_lock().unwrap().is_none());
+    assert!(b.mutex("m").try_lock().optional().unwrap().is_none());
     guard.release().unwrap();
-    let next = b.mutex("m").try_lock().unwrap().expect("the lock is free");
+    let next = b.mutex("m").try_lock().expect("the lock is free");
     next.release().unwrap();
 }
 
@@ -97,7 +97,14 @@ fn a_timed_acquire_times_out(fixture: &Fixture) {
     let _guard = client.mutex("m").lock().unwrap();
     let wait = busy_timeout(fixture.kind);
     let begun = now();
-    assert!(client.mutex("m").try_lock_for(wait).unwrap().is_none());
+    assert!(
+        client
+            .mutex("m")
+            .try_lock_for(wait)
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     let waited = begun.elapsed();
     assert!(waited >= wait / 2 && waited < WAIT_TIMEOUT, "{waited:?}");
 }
@@ -125,7 +132,7 @@ fn dropping_a_guard_on_another_thread_releases_the_lock(fixture: &Fixture) {
     let (a, b) = (fixture.client(), fixture.client());
     let guard = a.mutex("m").lock().unwrap();
     spawn(move || drop(guard)).join();
-    let next = b.mutex("m").try_lock_for(WAIT_TIMEOUT).unwrap();
+    let next = b.mutex("m").try_lock_for(WAIT_TIMEOUT).optional().unwrap();
     next.expect("the lock was released").release().unwrap();
 }
 
@@ -191,7 +198,7 @@ fn with_releases_the_lock_if_the_closure_panics(fixture: &Fixture) {
         mutex.with(|_| std::panic::resume_unwind(Box::new("the work failed")))
     });
     failing.join().unwrap_err();
-    let next = b.mutex("m").try_lock_for(WAIT_TIMEOUT).unwrap();
+    let next = b.mutex("m").try_lock_for(WAIT_TIMEOUT).optional().unwrap();
     next.expect("the lock was released").release().unwrap();
 }
 
@@ -285,7 +292,19 @@ fn only_the_local_store_has_hold_files(fixture: &Fixture) {
 fn a_lock_is_free_once_its_hold_is_force_unlocked() {
     let client = leasehold::blocking::Client::memory();
     let guard = client.mutex("m").lock().unwrap();
-    assert!(!client.wait_until_free("m", ms(1)).unwrap());
+    assert!(
+        client
+            .wait_until_free("m", ms(1))
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     assert!(client.force_unlock_hold("m", guard.hold_id()).unwrap());
-    assert!(client.wait_until_free("m", ms(1)).unwrap());
+    assert!(
+        client
+            .wait_until_free("m", ms(1))
+            .optional()
+            .unwrap()
+            .is_some()
+    );
 }

@@ -3,8 +3,8 @@
 use std::sync::Barrier;
 use std::thread;
 
-use leasehold::Error;
 use leasehold::blocking::Interrupt;
+use leasehold::{Error, OptionalExtension};
 use leasehold_test::WAIT;
 
 use crate::blocking::on_all_stores;
@@ -33,7 +33,7 @@ fn readers_share_the_lock_and_a_writer_is_exclusive(fixture: &Fixture) {
     });
     let alone = a.rw_lock("m").with_write(|_| {
         let (read, write) = (b.rw_lock("m").try_read(), b.rw_lock("m").try_write());
-        read.unwrap().is_none() && write.unwrap().is_none()
+        read.optional().unwrap().is_none() && write.optional().unwrap().is_none()
     });
     assert!(alone.unwrap());
     assert_eq!(b.rw_lock("m").status().unwrap(), None);
@@ -84,18 +84,24 @@ fn a_thread_with_preference_gets_past_overlapping_readers(fixture: &Fixture) {
     let (a, b) = (fixture.client(), fixture.client());
     let lock = a.rw_lock("m");
     let mut current = lock.read().unwrap();
-    assert!(b.rw_lock("m").try_write_for(WAIT).unwrap().is_none());
+    assert!(
+        b.rw_lock("m")
+            .try_write_for(WAIT)
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     thread::scope(|scope| {
         let writer = scope.spawn(|| b.rw_lock("m").prefer_writers().write().unwrap());
-        while let Some(next) = lock.try_read().unwrap() {
+        while let Some(next) = lock.try_read().optional().unwrap() {
             std::mem::replace(&mut current, next).release().unwrap();
         }
         assert!(!writer.is_finished());
         current.release().unwrap();
-        assert!(lock.try_read().unwrap().is_none());
+        assert!(lock.try_read().optional().unwrap().is_none());
         writer.join().unwrap().release().unwrap();
     });
-    assert!(lock.try_read().unwrap().is_some());
+    assert!(lock.try_read().optional().unwrap().is_some());
 }
 
 fn an_interrupted_writer_unblocks_readers(fixture: &Fixture) {
@@ -104,25 +110,27 @@ fn an_interrupted_writer_unblocks_readers(fixture: &Fixture) {
     let _reader = lock.read().unwrap();
     thread::scope(|scope| {
         let writer = scope.spawn(|| writing.write_interruptibly(&interrupt).err());
-        eventually("readers wait", || lock.try_read().unwrap().is_none());
+        eventually("readers wait", || {
+            lock.try_read().optional().unwrap().is_none()
+        });
         interrupt.interrupt();
         assert!(matches!(writer.join().unwrap(), Some(Error::Interrupted)));
     });
     // Closing waits for the rollback.
     let _ = b.close();
-    assert!(lock.try_read().unwrap().is_some());
+    assert!(lock.try_read().optional().unwrap().is_some());
 }
 
 fn the_sole_reading_thread_can_try_to_upgrade(fixture: &Fixture) {
     let (a, b) = (fixture.client(), fixture.client());
     let (lock, other) = (a.rw_lock("m").fenced(), b.rw_lock("m"));
     let (reader, second) = (lock.read().unwrap(), other.read().unwrap());
-    assert!(reader.try_upgrade().unwrap().is_none());
+    assert!(reader.try_upgrade().optional().unwrap().is_none());
     second.release().unwrap();
-    let writer = reader.try_upgrade().unwrap().unwrap();
+    let writer = reader.try_upgrade().unwrap();
     assert!(writer.token().is_some());
     reader.release().unwrap();
-    assert!(other.try_read().unwrap().is_none());
+    assert!(other.try_read().optional().unwrap().is_none());
     writer.release().unwrap();
     assert_eq!(other.status().unwrap(), None);
 }

@@ -4,7 +4,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use leasehold::blocking::Interrupt;
-use leasehold::{Error, JobOutcome, RunOutcome};
+use leasehold::{Error, JobOutcome, OptionalExtension, RunOutcome};
 use leasehold_test::{HANG, LONG};
 
 use super::on_all_stores;
@@ -27,7 +27,7 @@ fn the_minimum_outlives_a_blocking_client(fixture: &Fixture) {
     mutex.with(|_lease| ()).unwrap();
     client.close();
     let other = fixture.client().mutex("x");
-    assert!(other.try_lock().unwrap().is_none());
+    assert!(other.try_lock().optional().unwrap().is_none());
     assert!(other.remaining().unwrap().unwrap() <= LONG);
 }
 
@@ -81,7 +81,7 @@ fn a_blocking_loop_repeats_a_run_that_panics_and_then_stops(fixture: &Fixture) {
     assert_eq!(status.last_success.unwrap().attempt, 2);
 
     assert!(job.reset().unwrap());
-    let (run, guard) = job.try_start().unwrap().unwrap();
+    let (run, guard) = job.try_start().unwrap();
     run.finish(RunOutcome::Succeeded).unwrap();
     guard.release().unwrap();
     assert_eq!(job.status().unwrap().last_success.unwrap().attempt, 1);

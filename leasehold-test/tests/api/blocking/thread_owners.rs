@@ -1,7 +1,7 @@
 //! Reentrancy with the current thread as the owner.
 
-use leasehold::Error;
 use leasehold::blocking::Client;
+use leasehold::{Error, OptionalExtension};
 
 use crate::blocking::on_all_stores;
 use crate::blocking::support::{Fixture, spawn};
@@ -18,10 +18,7 @@ fn only_the_owning_thread_can_reenter(fixture: &Fixture) {
     let client = fixture.client();
     let mine = |client: &Client| client.mutex("m").owner(&client.thread_owner());
     let outer = mine(&client).lock().unwrap();
-    let inner = mine(&client)
-        .try_lock()
-        .unwrap()
-        .expect("the owner can re-enter");
+    let inner = mine(&client).try_lock().expect("the owner can re-enter");
     let me = client.thread_owner();
     assert_eq!(mine(&client).hold_count(&me).unwrap(), 2);
     let other = client.clone();
@@ -29,7 +26,7 @@ fn only_the_owning_thread_can_reenter(fixture: &Fixture) {
         let mutex = other.mutex("m").owner(&other.thread_owner());
         let held = mutex.is_held_by(&other.thread_owner()).unwrap();
         (
-            mutex.try_lock().unwrap().is_none(),
+            mutex.try_lock().optional().unwrap().is_none(),
             held,
             other.thread_owner(),
         )
@@ -37,7 +34,7 @@ fn only_the_owning_thread_can_reenter(fixture: &Fixture) {
     let (busy, held, another) = seen.join();
     assert!(busy && !held && another != me);
     assert!(
-        client.mutex("m").try_lock().unwrap().is_none(),
+        client.mutex("m").try_lock().optional().unwrap().is_none(),
         "a handle without an owner is not reentrant"
     );
     inner.release().unwrap();

@@ -5,7 +5,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use leasehold::{Client, Memory, MultiLock, RedLock};
+use leasehold::{Client, Memory, MultiLock, OptionalExtension, RedLock};
 use leasehold_test::{isolated_async, spawn};
 use tokio::time::{sleep, timeout};
 
@@ -135,13 +135,23 @@ async fn calls_that_time_out_or_are_canceled_throughout_a_minute_warn() {
             .unwrap();
         let short = SECOND / 100;
         for round in 0..30 {
-            client.mutex("timeout").try_lock_for(short).await.unwrap();
+            client
+                .mutex("timeout")
+                .try_lock_for(short)
+                .await
+                .optional()
+                .unwrap();
             timeout(short, client.mutex("canceled").lock())
                 .await
                 .unwrap_err();
-            client.mutex("try").try_lock().await.unwrap();
+            client.mutex("try").try_lock().await.optional().unwrap();
             if round % 4 == 0 {
-                client.mutex("rare").try_lock_for(short).await.unwrap();
+                client
+                    .mutex("rare")
+                    .try_lock_for(short)
+                    .await
+                    .optional()
+                    .unwrap();
             }
             assert_eq!(long_waits(&capture).is_empty(), round < 6, "{round}");
             sleep(SECOND * 10).await;
@@ -164,6 +174,7 @@ async fn a_call_that_gets_the_lock_ends_a_series_of_timeouts() {
                     .mutex("x")
                     .try_lock_for(SECOND * 20)
                     .await
+                    .optional()
                     .unwrap()
                     .is_none()
             );
@@ -238,8 +249,8 @@ async fn timeouts_on_many_other_locks_do_not_hide_a_hung_one() {
         let (capture, holder, client) = setup().await;
         let _hung = holder.mutex("hung").lock().await.unwrap();
         let give_up = async |name: String| {
-            let _held = holder.mutex(&name).try_lock().await.unwrap();
-            let result = client.mutex(&name).try_lock_for(SECOND).await;
+            let _held = holder.mutex(&name).try_lock().await.optional().unwrap();
+            let result = client.mutex(&name).try_lock_for(SECOND).await.optional();
             assert!(result.unwrap().is_none());
         };
         for round in 0..35 {
@@ -260,7 +271,7 @@ async fn standbys_and_latches_cause_no_warning_and_no_age() {
         let (capture, holder, client) = setup().await;
         let job = |client: &Client| client.job("job", SECOND * 10);
         let _leader = holder.election("e").campaign("").await.unwrap();
-        let _run = job(&holder).try_start().await.unwrap().unwrap();
+        let _run = job(&holder).try_start().await.unwrap();
         let latch = client.latch("latch");
         latch.try_set(1).await.unwrap();
         let standbys = async {

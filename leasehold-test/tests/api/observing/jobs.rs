@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use leasehold::{Calendar, Client, Memory, RunOutcome};
+use leasehold::{Calendar, Client, Memory, OptionalExtension, RunOutcome};
 use leasehold_test::isolated_async;
 use tokio::time::sleep;
 
@@ -76,12 +76,7 @@ async fn a_waiting_replica_reports_an_abandoned_run_once_and_exports_the_last_su
         runner.run_next(async |_, _| ()).await.unwrap();
         sleep(HOUR).await;
         // Like a killed process, this stops renewing and records nothing.
-        let _dead = runner
-            .max_hold(HOUR / 60)
-            .try_start()
-            .await
-            .unwrap()
-            .unwrap();
+        let _dead = runner.max_hold(HOUR / 60).try_start().await.unwrap();
         waiter
             .run_until(sleep(HOUR / 2), async |_, _| ())
             .await
@@ -120,7 +115,7 @@ async fn an_early_call_warns_if_the_clock_steps_back_from_its_firing() {
             memory.set_time(UNIX_EPOCH + HOUR * 3 / 2);
         };
         let (started, ()) = tokio::join!(job.try_start(), step_back);
-        assert!(started.unwrap().is_err());
+        assert!(started.optional().unwrap().is_none());
         let warnings = capture.traces.warnings().concat();
         assert!(warnings.contains("the clock stepped back"), "{warnings}");
     })
@@ -137,7 +132,7 @@ async fn a_firing_that_stays_unfinished_or_is_passed_over_causes_a_warning() {
             .calendar_job("x", calendar);
         for time in [HOUR, HOUR * 3 - Duration::from_secs(9)] {
             memory.set_time(UNIX_EPOCH + time);
-            let (run, _guard) = job.try_start().await.unwrap().unwrap();
+            let (run, _guard) = job.try_start().await.unwrap();
             run.finish(RunOutcome::Interrupted).await.unwrap();
         }
         let warnings = capture.traces.warnings().concat();
@@ -155,13 +150,8 @@ async fn every_waiter_reports_a_crash_although_only_one_repeats_the_run() {
         let (capture, memory) = Capture::run(async |_| Memory::new()).await;
         memory.set_time(UNIX_EPOCH + HOUR);
         let job = || Client::builder().memory(&memory).job("x", HOUR).attempts(2);
-        let _dead = job()
-            .max_hold(HOUR / 60)
-            .try_start()
-            .await
-            .unwrap()
-            .unwrap();
-        let wait = async || drop(job().try_start_for(HOUR).await.unwrap());
+        let _dead = job().max_hold(HOUR / 60).try_start().await.unwrap();
+        let wait = async || drop(job().try_start_for(HOUR).await.optional().unwrap());
         tokio::join!(wait(), wait());
         assert_eq!(capture.traces.named("job_abandoned").len(), 2);
     })
@@ -174,20 +164,16 @@ async fn a_standby_warns_if_the_run_of_another_schedule_covers_its_period() {
         let (capture, memory) = Capture::run(async |_| Memory::new()).await;
         memory.set_time(UNIX_EPOCH + HOUR);
         let client = Client::builder().memory(&memory);
-        let _running = client
-            .job("x", HOUR * 24)
-            .try_start()
-            .await
-            .unwrap()
-            .unwrap();
+        let _running = client.job("x", HOUR * 24).try_start().await.unwrap();
         assert!(
             client
                 .job("x", HOUR)
                 .stand_by()
                 .try_start()
                 .await
+                .optional()
                 .unwrap()
-                .is_err()
+                .is_none()
         );
         assert!(
             capture

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Backoff, Client, Wait, blocking};
+use leasehold::{Backoff, Client, OptionalExtension, Wait, blocking};
 use leasehold_test::{Backend, Kind, LONG, eventually, isolated_async};
 
 use super::Capture;
@@ -42,15 +42,37 @@ async fn assert_warns(
 async fn waiting_for_a_missing_semaphore_warns_once() {
     let test = async |client: &Client, _: &Capture| {
         let retries = Wait::Poll(Backoff::constant(BRIEFLY / 4));
-        assert!(!client.semaphore("no wait").try_acquire().await.unwrap());
+        assert!(
+            client
+                .semaphore("no wait")
+                .try_acquire()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         client.semaphore("empty").try_set_permits(0).await.unwrap();
         for name in ["permits", "permits", "empty"] {
             let semaphore = client.permit_semaphore(name).wait(retries.clone());
-            assert!(semaphore.try_acquire_for(BRIEFLY).await.unwrap().is_none());
+            assert!(
+                semaphore
+                    .try_acquire_for(BRIEFLY)
+                    .await
+                    .optional()
+                    .unwrap()
+                    .is_none()
+            );
         }
         for name in ["counting", "counting", "empty"] {
             let semaphore = client.semaphore(name).wait(retries.clone());
-            assert!(!semaphore.try_acquire_for(BRIEFLY).await.unwrap());
+            assert!(
+                semaphore
+                    .try_acquire_for(BRIEFLY)
+                    .await
+                    .optional()
+                    .unwrap()
+                    .is_none()
+            );
         }
     };
     assert_warns(
@@ -108,13 +130,29 @@ async fn a_wait_within_the_locks_own_scope_warns_once() {
                     .mutex("other")
                     .try_lock_for(BRIEFLY)
                     .await
+                    .optional()
                     .unwrap()
                     .is_none()
             );
-            assert!(client.mutex("tried").try_lock().await.unwrap().is_none());
+            assert!(
+                client
+                    .mutex("tried")
+                    .try_lock()
+                    .await
+                    .optional()
+                    .unwrap()
+                    .is_none()
+            );
             drop(rw.read().await.unwrap());
             hangs(capture, mutex.lock()).await;
-            assert!(mutex.try_lock_for(BRIEFLY).await.unwrap().is_none());
+            assert!(
+                mutex
+                    .try_lock_for(BRIEFLY)
+                    .await
+                    .optional()
+                    .unwrap()
+                    .is_none()
+            );
             hangs(capture, rw.write()).await;
             permits
                 .with(async |_| hangs(capture, permits.acquire()).await)
@@ -140,7 +178,15 @@ async fn a_wait_within_the_locks_own_scope_warns_once() {
 async fn a_blocking_wait_within_the_locks_own_scope_warns() {
     let nested = || {
         let mutex = blocking::Client::connect("memory:").unwrap().mutex("m");
-        mutex.with(|_| assert!(mutex.try_lock_for(leasehold_test::WAIT).unwrap().is_none()))
+        mutex.with(|_| {
+            assert!(
+                mutex
+                    .try_lock_for(leasehold_test::WAIT)
+                    .optional()
+                    .unwrap()
+                    .is_none()
+            )
+        })
     };
     isolated_async(async {
         let (capture, result) =
@@ -233,7 +279,14 @@ async fn a_number_that_is_reported_as_free_warns_only_if_it_expires() {
             .await
             .unwrap();
         for (name, warnings) in [("lasting", 0), ("expiring", 1)] {
-            assert!(client.wait_until_free(name, Duration::ZERO).await.unwrap());
+            assert!(
+                client
+                    .wait_until_free(name, Duration::ZERO)
+                    .await
+                    .optional()
+                    .unwrap()
+                    .is_some()
+            );
             assert_eq!(capture.traces.named("number_with_ttl").len(), warnings);
         }
     })

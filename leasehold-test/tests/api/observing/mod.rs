@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::{Client, Error, Memory, MutexGuard, RedLock};
+use leasehold::{Client, Error, Memory, MutexGuard, OptionalExtension, RedLock};
 use leasehold_test::timing::REPLY_TIMEOUT;
 use leasehold_test::{Server, TTL, eventually, isolated_async, spawn, waiters_parked, within};
 use tokio::task::JoinHandle;
@@ -93,7 +93,14 @@ async fn trigger_all_telemetry(capture: &Capture) {
     // Acquire, find the lock busy, wait, and wake.
     let mutex = one.mutex("m").ttl(TTL);
     let guard = mutex.lock().await.unwrap();
-    assert!(two.mutex("m").try_lock().await.unwrap().is_none());
+    assert!(
+        two.mutex("m")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     let waiting = waiter(&two, "m");
     eventually("the waiter is waiting", async || {
         capture.metrics.value("leasehold_waiters") == 1.0
@@ -192,6 +199,7 @@ async fn wait_for_a_minute() {
         mutex
             .try_lock_for(Duration::from_secs(61))
             .await
+            .optional()
             .unwrap()
             .is_none()
     );
@@ -353,7 +361,7 @@ async fn every_vote_is_counted() {
                 others.push(other.mutex("x").lock().await.unwrap());
             }
             let lock = RedLock::new(&clients, "x");
-            assert!(lock.try_lock().await.unwrap().is_none());
+            assert!(lock.try_lock().await.optional().unwrap().is_none());
             let busy = |server| {
                 capture
                     .metrics

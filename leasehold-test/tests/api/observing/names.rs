@@ -1,6 +1,6 @@
 //! The warnings about names that share a key.
 
-use leasehold::Client;
+use leasehold::{Client, OptionalExtension};
 use leasehold_test::{LONG, isolated_async};
 
 use super::Capture;
@@ -22,7 +22,14 @@ async fn the_first_name_of_each_form_that_shares_a_key_warns() {
             let semaphore = client.permit_semaphore(&name("permits")).size(1);
             drop(semaphore.acquire().await.unwrap());
             drop(client.election(&name("election")));
-            drop(client.job(&name("job"), LONG).try_start().await.unwrap());
+            drop(
+                client
+                    .job(&name("job"), LONG)
+                    .try_start()
+                    .await
+                    .optional()
+                    .unwrap(),
+            );
             let side_key = name("side") + ":leasehold_clients";
             drop(client.mutex(&side_key).lock().await.unwrap());
         }

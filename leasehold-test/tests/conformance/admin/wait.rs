@@ -3,12 +3,20 @@
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Client, Wire};
+use leasehold::{Client, OptionalExtension, Wire};
 use leasehold_test::{Backend, Kind, LONG, eventually, step};
 
 async fn assert_waits_for(client: &Client, name: &str, guard: impl Sized) {
     for wait in [Duration::ZERO, Duration::from_millis(20)] {
-        assert!(!client.wait_until_free(name, wait).await.unwrap(), "{name}");
+        assert!(
+            client
+                .wait_until_free(name, wait)
+                .await
+                .optional()
+                .unwrap()
+                .is_none(),
+            "{name}"
+        );
     }
     let release = async {
         eventually("a subscription", async || stats(client).listening == 1).await;
@@ -18,7 +26,7 @@ async fn assert_waits_for(client: &Client, name: &str, guard: impl Sized) {
         step("the wait", client.wait_until_free(name, Duration::MAX)),
         release
     );
-    assert!(free.unwrap(), "{name}");
+    free.expect(name);
     assert_eq!(stats(client).listening, 0);
 }
 
@@ -48,10 +56,8 @@ pub(super) async fn an_expiry_ends_the_wait(kind: Kind) {
     let (one, two) = store.clients().await;
     let mutex = one.mutex("k").fixed_lease(Duration::from_secs(1));
     let _hold = mutex.lock().await.unwrap().forget();
-    assert!(
-        step("the wait", two.wait_until_free("k", Duration::MAX))
-            .await
-            .unwrap()
-    );
+    step("the wait", two.wait_until_free("k", Duration::MAX))
+        .await
+        .unwrap();
     assert!(!mutex.is_locked().await.unwrap());
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use leasehold::{Election, Error, LockKind, testing};
+use leasehold::{Election, Error, LockKind, OptionalExtension, testing};
 use leasehold_test::timing::{assert_no_timer_wake, busy_timeout};
 use leasehold_test::{Backend, Kind, LONG, eventually, step, waiters_parked};
 
@@ -18,10 +18,13 @@ pub(super) async fn one_candidate_leads_and_the_next_gets_a_higher_term(kind: Ki
     let (a, b) = store.clients().await;
     let (one, two) = (a.election("x"), b.election("x"));
     assert_eq!(two.leader().await.unwrap(), None);
-    let first = one.try_campaign("a").await.unwrap().unwrap();
+    let first = one.try_campaign("a").await.unwrap();
     assert!(first.is_leader());
-    assert!(two.try_campaign("b").await.unwrap().is_none());
-    let timed = two.try_campaign_for("b", busy_timeout(kind)).await;
+    assert!(two.try_campaign("b").await.optional().unwrap().is_none());
+    let timed = two
+        .try_campaign_for("b", busy_timeout(kind))
+        .await
+        .optional();
     assert!(timed.unwrap().is_none());
     let leader = two.leader().await.unwrap().unwrap();
     assert_eq!(
@@ -78,7 +81,7 @@ pub(super) async fn the_leader_holds_an_ordinary_mutex(kind: Kind) {
     let (a, b) = store.clients().await;
     let guard = a.election("x").campaign("a").await.unwrap();
     let mutex = b.mutex("x").fenced();
-    assert!(mutex.try_lock().await.unwrap().is_none());
+    assert!(mutex.try_lock().await.optional().unwrap().is_none());
     let listed = b.list("*").await.unwrap();
     let [status] = listed.as_slice() else {
         panic!("{listed:?}");
@@ -89,7 +92,14 @@ pub(super) async fn the_leader_holds_an_ordinary_mutex(kind: Kind) {
     drop(guard);
     let next = step("the lock", mutex.lock()).await.unwrap();
     assert!(next.token() > Some(term));
-    assert!(a.election("x").try_campaign("a").await.unwrap().is_none());
+    assert!(
+        a.election("x")
+            .try_campaign("a")
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
 }
 
 pub(super) async fn any_text_is_a_value(kind: Kind) {
@@ -131,8 +141,12 @@ pub(super) async fn bad_election_settings_are_rejected_before_any_request(kind: 
     ] {
         for error in [
             election.campaign(value).await.unwrap_err(),
-            election.try_campaign(value).await.unwrap_err(),
-            election.try_campaign_for(value, LONG).await.unwrap_err(),
+            election.try_campaign(value).await.optional().unwrap_err(),
+            election
+                .try_campaign_for(value, LONG)
+                .await
+                .optional()
+                .unwrap_err(),
             election.run(value, async |_| ()).await.unwrap_err(),
         ] {
             assert!(matches!(error, Error::Config(_)), "{error:?}");
@@ -208,7 +222,7 @@ pub(super) async fn a_campaign_that_loses_the_lock_before_publishing_starts_over
     };
     delete_after_the_grant();
     assert!(matches!(
-        election.try_campaign("a").await,
+        election.try_campaign("a").await.optional(),
         Err(Error::Lost(_))
     ));
     eventually("the client is idle", async || {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Backoff, Error, Wait};
+use leasehold::{Backoff, Error, OptionalExtension, Wait};
 use leasehold_test::timing::{at_once, busy_timeout, settles};
 use leasehold_test::{Backend, HANG, Kind, LONG, Random, eventually, limit, spawn};
 use tokio::time::{Instant, sleep, timeout};
@@ -22,7 +22,7 @@ pub(super) async fn a_timed_out_waiter_is_dequeued(kind: Kind) {
     let wait = busy_timeout(kind);
     // The queue entry cannot expire during the test, so the waiter has to remove it.
     let mutex = two.fair_mutex("m").keep_place(LONG);
-    let got = mutex.try_lock_for(wait).await.unwrap();
+    let got = mutex.try_lock_for(wait).await.optional().unwrap();
     assert!(got.is_none());
     settles(kind, "the queue entry is removed", || {
         stats(&two).left() == 0
@@ -34,7 +34,7 @@ pub(super) async fn a_timed_out_waiter_is_dequeued(kind: Kind) {
         assert_eq!(queue_keys, Vec::<String>::new());
     }
     guard.release().await.unwrap();
-    let guard = one.fair_mutex("m").try_lock().await.unwrap();
+    let guard = one.fair_mutex("m").try_lock().await.optional().unwrap();
     guard.expect("the queue is empty").release().await.unwrap();
     assert_no_leaks(&store, &two).await;
 }
@@ -86,7 +86,14 @@ pub(super) async fn an_unpolled_waiter_loses_its_queue_position(kind: Kind) {
     let next = waiter(&one, &one.fair_mutex("m").keep_place(WAITER_TTL)).await;
     guard.release().await.unwrap();
     // The unpolled waiter is at the head of the queue, so `try_lock` must not overtake it.
-    assert!(one.fair_mutex("m").try_lock().await.unwrap().is_none());
+    assert!(
+        one.fair_mutex("m")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     let next = timeout(limit(kind, WAITER_TTL * 5 / 3), next).await;
     let next = next.expect("the next waiter acquires").unwrap();
     assert!(begun.elapsed() >= WAITER_TTL / 3, "{:?}", begun.elapsed());
@@ -129,7 +136,7 @@ pub(super) async fn close_dequeues_the_clients_waiters(kind: Kind) {
     assert_eq!((report.released, report.unreleased), (1, 0));
     assert!(matches!(waiting.await.unwrap(), Err(Error::Closed(_))));
     guard.release().await.unwrap();
-    let guard = one.fair_mutex("m").try_lock().await.unwrap();
+    let guard = one.fair_mutex("m").try_lock().await.optional().unwrap();
     guard.expect("the queue is empty").release().await.unwrap();
     assert_no_leaks(&store, &one).await;
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, testing};
+use leasehold::{Client, OptionalExtension, testing};
 use leasehold_test::timing::{assert_no_timer_wake, at_once, busy_timeout, settles};
 use leasehold_test::{
     Backend, HANG, Kind, TaskSet, assert_timed_out, eventually, spawn, waiters_parked,
@@ -30,7 +30,9 @@ pub(super) async fn an_unset_latch_does_not_block(kind: Kind) {
             .latch("l")
             .try_wait_for(Duration::ZERO)
             .await
+            .optional()
             .unwrap()
+            .is_some()
     );
     assert_eq!(testing::stats(&client).left(), 0);
 }
@@ -97,7 +99,7 @@ pub(super) async fn try_wait_for_succeeds_if_the_latch_opens_in_time(kind: Kind)
     let (one, two) = store.clients().await;
     one.latch("l").try_set(1).await.unwrap();
     let latch = two.latch("l");
-    let waiting = spawn(async move { latch.try_wait_for(3 * HANG).await });
+    let waiting = spawn(async move { latch.try_wait_for(3 * HANG).await.optional() });
     eventually("the waiter subscribes", async || {
         testing::stats(&two).listening == 1
     })
@@ -106,7 +108,7 @@ pub(super) async fn try_wait_for_succeeds_if_the_latch_opens_in_time(kind: Kind)
     let open = timeout(at_once(kind), waiting)
         .await
         .expect("the waiter was woken");
-    assert!(open.unwrap().unwrap());
+    assert!(open.unwrap().unwrap().is_some());
     assert_no_timer_wake(&two);
 }
 
@@ -117,7 +119,7 @@ pub(super) async fn try_wait_for_times_out(kind: Kind) {
     let latch = client.latch("l");
     latch.try_set(1).await.unwrap();
     let (begun, wait) = (Instant::now(), busy_timeout(kind));
-    assert!(!latch.try_wait_for(wait).await.unwrap());
+    assert!(latch.try_wait_for(wait).await.optional().unwrap().is_none());
     assert_timed_out(kind, begun, wait);
     assert_eq!(latch.count().await.unwrap(), 1);
 }

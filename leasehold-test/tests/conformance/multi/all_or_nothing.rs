@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Backoff, Client, Member, MultiLock, Wait};
+use leasehold::{Backoff, Client, Member, MultiLock, OptionalExtension, Wait};
 use leasehold_test::timing::busy_timeout;
 use leasehold_test::{Backend, Kind, assert_timed_out, eventually, limit, spawn};
 use tokio::time::Instant;
@@ -23,9 +23,16 @@ pub(super) async fn all_members_are_acquired_and_released(kind: Kind) {
         assert_eq!(names, NAMES);
         for (mutex, hold) in mutexes(&two).iter().zip(guard.holds()) {
             assert!(mutex.is_held_by(&hold.hold).await.unwrap());
-            assert!(mutex.try_lock().await.unwrap().is_none());
+            assert!(mutex.try_lock().await.optional().unwrap().is_none());
         }
-        assert!(two.multi_lock(NAMES).try_lock().await.unwrap().is_none());
+        assert!(
+            two.multi_lock(NAMES)
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         guard.release().await.unwrap();
         assert_eq!(held_count(&two).await, 0);
     }
@@ -39,7 +46,7 @@ pub(super) async fn a_busy_member_leaves_the_others_unlocked(kind: Kind) {
     for busy in mutexes(&one) {
         let guard = busy.lock().await.unwrap();
         for locks in variants(&two) {
-            assert!(locks.try_lock().await.unwrap().is_none());
+            assert!(locks.try_lock().await.optional().unwrap().is_none());
             assert_eq!(held_count(&two).await, 1, "{busy:?}");
         }
         guard.release().await.unwrap();
@@ -98,7 +105,7 @@ pub(super) async fn try_lock_for_times_out_and_leaks_nothing(kind: Kind) {
     let wait = busy_timeout(kind);
     for locks in variants(&two) {
         let begun = Instant::now();
-        assert!(locks.try_lock_for(wait).await.unwrap().is_none());
+        assert!(locks.try_lock_for(wait).await.optional().unwrap().is_none());
         assert_timed_out(kind, begun, wait);
         eventually("only the busy lock is held", async || {
             held_count(&one).await == 1
@@ -168,7 +175,7 @@ pub(super) async fn members_on_different_stores_are_acquired_together(kind: Kind
     let guard = locks(&one, &two).lock().await.unwrap();
     assert_eq!(guard.holds().len(), 4);
     let others = locks(&here.client().await, &there.client().await);
-    assert!(others.try_lock().await.unwrap().is_none());
+    assert!(others.try_lock().await.optional().unwrap().is_none());
     let waiting = spawn(async move { others.lock().await.unwrap() });
     guard.release().await.unwrap();
     waiting.await.unwrap().release().await.unwrap();

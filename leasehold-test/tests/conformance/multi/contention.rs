@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Client, MultiLock};
+use leasehold::{Client, MultiLock, OptionalExtension};
 use leasehold_test::timing::at_once;
 use leasehold_test::{Backend, HANG, Kind, Random, TaskSet, eventually};
 use tokio::time::{Instant, sleep};
@@ -111,7 +111,7 @@ pub(super) async fn exactly_one_concurrent_try_lock_succeeds(kind: Kind) {
         for client in [&one, &two].into_iter().cycle().take(10) {
             let locks = super::variants(client)[strategy].clone();
             let locks = locks.fixed_lease(3 * HANG);
-            tasks.spawn(async move { locks.try_lock().await.unwrap() });
+            tasks.spawn(async move { locks.try_lock().await.optional().unwrap() });
         }
         let guards: Vec<_> = tasks.join_all().await.into_iter().flatten().collect();
         assert_eq!(guards.len(), 1);

@@ -29,7 +29,7 @@ pub(super) async fn losing_one_member_loses_the_multi_lock_and_releases_the_rest
             held_count(&two).await == 0
         })
         .await;
-        let next = two.multi_lock(NAMES).try_lock().await.unwrap().unwrap();
+        let next = two.multi_lock(NAMES).try_lock().await.unwrap();
         assert_lost_at_renewal(guard.release().await);
         assert_eq!(lease.state(), LeaseState::Lost);
         assert!(next.is_held());

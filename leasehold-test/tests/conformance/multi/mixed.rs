@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Client, Error, LeaseState, Member, MultiLock};
+use leasehold::{Client, Error, LeaseState, Member, MultiLock, OptionalExtension};
 use leasehold_test::timing::{at_once, busy_timeout};
 use leasehold_test::{
     Backend, Kind, Random, TTL, TaskSet, assert_lost_at_renewal, assert_timed_out, eventually,
@@ -54,12 +54,12 @@ pub(super) async fn members_of_every_kind_are_acquired_and_released(kind: Kind) 
         assert_eq!(names, NAMES);
         for conflicting in conflicting_locks(&two) {
             assert!(
-                conflicting.try_lock().await.unwrap().is_none(),
+                conflicting.try_lock().await.optional().unwrap().is_none(),
                 "{conflicting:?}"
             );
         }
         // A read member does not exclude other readers.
-        let reader = two.rw_lock(NAMES[2]).try_read().await.unwrap();
+        let reader = two.rw_lock(NAMES[2]).try_read().await.optional().unwrap();
         reader
             .expect("readers share the lock")
             .release()
@@ -78,10 +78,10 @@ pub(super) async fn a_busy_member_of_any_kind_leaves_the_others_unlocked(kind: K
     let wait = busy_timeout(kind);
     for conflicting in conflicting_locks(&two) {
         let busy = conflicting.lock().await.unwrap();
-        assert!(locks.try_lock().await.unwrap().is_none());
+        assert!(locks.try_lock().await.optional().unwrap().is_none());
         assert_eq!(held_count(&two).await, 1, "{conflicting:?}");
         let begun = Instant::now();
-        assert!(locks.try_lock_for(wait).await.unwrap().is_none());
+        assert!(locks.try_lock_for(wait).await.optional().unwrap().is_none());
         assert_timed_out(kind, begun, wait);
         assert!(
             timeout(Duration::from_millis(20), locks.lock())
@@ -137,11 +137,7 @@ pub(super) async fn losing_a_member_of_any_kind_loses_the_multi_lock_and_release
             held_count(&two).await == 0
         })
         .await;
-        let next = locks
-            .try_lock()
-            .await
-            .unwrap()
-            .expect("all members are free");
+        let next = locks.try_lock().await.expect("all members are free");
         assert_lost_at_renewal(guard.release().await);
         next.release().await.unwrap();
     }
@@ -169,7 +165,7 @@ pub(super) async fn a_self_deadlock_is_rejected(kind: Kind) {
     let reader = mine.read().await.unwrap();
     let locks = MultiLock::of([Member::from(one.mutex("{t}:m")), Member::Write(mine)]);
     assert!(matches!(locks.lock().await, Err(Error::Config(_))));
-    assert!(locks.try_lock().await.unwrap().is_none());
+    assert!(locks.try_lock().await.optional().unwrap().is_none());
     reader.release().await.unwrap();
     locks.lock().await.unwrap().release().await.unwrap();
     // Two read members do not conflict.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Error, MultiLock, Result, Wire};
+use leasehold::{Error, MultiLock, OptionalExtension, Result, Wire};
 use leasehold_test::{Backend, Kind};
 
 use super::{NAMES, held_count, sequential};
@@ -39,14 +39,14 @@ pub(super) async fn invalid_members_are_rejected_before_any_request(kind: Kind) 
         MultiLock::of([mutex().owner(&other.owner())]),
     ];
     for locks in bad {
-        assert!(is_config(&locks.try_lock().await), "{locks:?}");
+        assert!(is_config(&locks.try_lock().await.optional()), "{locks:?}");
         assert!(is_config(&locks.lock().await), "{locks:?}");
     }
     assert_eq!(store.lock_commands().await, before);
     // Two clients are two owners, but only a request reveals that they share a store.
     let locks = MultiLock::of([client.mutex("m"), other.mutex("m")]);
     assert!(is_config(&locks.lock().await));
-    assert!(is_config(&locks.try_lock().await));
+    assert!(is_config(&locks.try_lock().await.optional()));
     assert!(!client.mutex("m").is_locked().await.unwrap());
     assert_eq!(stats(&client).left() + stats(&other).left(), 0);
 }
@@ -61,7 +61,7 @@ pub(super) async fn an_owner_reenters_a_member_that_it_holds(kind: Kind) {
     let locks = MultiLock::of(all.clone());
     let guard = locks.lock().await.unwrap();
     assert_eq!(all[1].hold_count(&owner).await.unwrap(), 2);
-    let inner = locks.try_lock().await.unwrap().unwrap();
+    let inner = locks.try_lock().await.unwrap();
     assert_eq!(all[0].hold_count(&owner).await.unwrap(), 2);
     inner.release().await.unwrap();
     guard.release().await.unwrap();

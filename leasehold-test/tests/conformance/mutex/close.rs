@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Error, LeaseState};
+use leasehold::{Error, LeaseState, OptionalExtension};
 use leasehold_test::timing::{LEASE, at_once};
 use leasehold_test::{Backend, Kind, eventually, limit, spawn};
 use tokio::time::Instant;
@@ -18,7 +18,11 @@ pub(super) async fn close_aborts_the_clients_waiters(kind: Kind) {
         waiters.push(spawn(async move {
             match number % 2 {
                 0 => mutex.lock().await.err(),
-                _ => mutex.try_lock_for(Duration::from_secs(50)).await.err(),
+                _ => mutex
+                    .try_lock_for(Duration::from_secs(50))
+                    .await
+                    .optional()
+                    .err(),
             }
         }));
     }
@@ -45,8 +49,12 @@ pub(super) async fn calls_after_close_return_closed(kind: Kind) {
     client.clone().close().await;
     let errors = [
         mutex.lock().await.err(),
-        mutex.try_lock().await.err(),
-        mutex.try_lock_for(Duration::from_secs(1)).await.err(),
+        mutex.try_lock().await.optional().err(),
+        mutex
+            .try_lock_for(Duration::from_secs(1))
+            .await
+            .optional()
+            .err(),
         mutex.with(async |_| ()).await.err(),
         mutex.force_unlock().await.err(),
         mutex.status().await.err(),

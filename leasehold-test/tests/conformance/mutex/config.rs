@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Backoff, Client, Error, Mutex, Wait};
+use leasehold::{Backoff, Client, Error, Mutex, OptionalExtension, Wait};
 use leasehold_test::timing::busy_timeout;
 use leasehold_test::{Backend, Kind};
 
@@ -51,8 +51,12 @@ pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
     for mutex in bad_mutexes(&client) {
         let errors = [
             mutex.lock().await.err(),
-            mutex.try_lock().await.err(),
-            mutex.try_lock_for(Duration::from_secs(1)).await.err(),
+            mutex.try_lock().await.optional().err(),
+            mutex
+                .try_lock_for(Duration::from_secs(1))
+                .await
+                .optional()
+                .err(),
             mutex.with(async |_| ()).await.err(),
         ];
         for error in errors {
@@ -86,7 +90,7 @@ pub(super) async fn a_lease_of_a_hundred_years_is_accepted(kind: Kind) {
     let left = mutex.remaining().await.unwrap().unwrap();
     assert!(left <= century && left > century - Duration::from_secs(60));
     let wait = busy_timeout(kind);
-    assert!(mutex.try_lock_for(wait).await.unwrap().is_none());
+    assert!(mutex.try_lock_for(wait).await.optional().unwrap().is_none());
     guard.release().await.unwrap();
     let guard = client.mutex("m").ttl(century).lock().await.unwrap();
     guard.release().await.unwrap();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use leasehold::Error;
+use leasehold::{Error, OptionalExtension};
 use leasehold_test::timing::{at_once, busy_timeout};
 use leasehold_test::{Backend, Kind, Random, TaskSet, assert_timed_out, eventually, spawn};
 use tokio::time::Instant;
@@ -14,10 +14,24 @@ pub(super) async fn two_clients_exclude_each_other(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let guard = one.mutex("m").lock().await.unwrap();
-    assert!(two.mutex("m").try_lock().await.unwrap().is_none());
+    assert!(
+        two.mutex("m")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     guard.release().await.unwrap();
-    let guard = two.mutex("m").try_lock().await.unwrap();
-    assert!(one.mutex("m").try_lock().await.unwrap().is_none());
+    let guard = two.mutex("m").try_lock().await.optional().unwrap();
+    assert!(
+        one.mutex("m")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     guard.unwrap().release().await.unwrap();
 }
 
@@ -26,10 +40,18 @@ pub(super) async fn two_callers_of_one_client_exclude_each_other(kind: Kind) {
     let client = store.client().await;
     let mutex = client.mutex("m");
     let guard = mutex.lock().await.unwrap();
-    assert!(mutex.try_lock().await.unwrap().is_none());
-    assert!(client.mutex("m").try_lock().await.unwrap().is_none());
+    assert!(mutex.try_lock().await.optional().unwrap().is_none());
+    assert!(
+        client
+            .mutex("m")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     guard.release().await.unwrap();
-    assert!(mutex.try_lock().await.unwrap().is_some());
+    assert!(mutex.try_lock().await.optional().unwrap().is_some());
 }
 
 /// Redisson: `RedissonLockTest` (`testConcurrencyLoop_MultiInstance`), `RedissonFairLockTest`
@@ -97,7 +119,7 @@ pub(super) async fn mixed_timed_and_untimed_waits_on_many_names_all_finish(kind:
                     0 => Some(mutex.lock().await.unwrap()),
                     _ => {
                         let wait = random.up_to(Duration::from_millis(9));
-                        match mutex.try_lock_for(wait).await {
+                        match mutex.try_lock_for(wait).await.optional() {
                             // The timeout can elapse before the request is sent or its reply
                             // arrives.
                             Err(Error::Timeout(_) | Error::Unavailable { .. }) => None,
@@ -125,7 +147,14 @@ pub(super) async fn try_lock_on_a_busy_lock_returns_none_immediately(kind: Kind)
     let (one, two) = store.clients().await;
     let _guard = one.mutex("m").lock().await.unwrap();
     let begun = Instant::now();
-    assert!(two.mutex("m").try_lock().await.unwrap().is_none());
+    assert!(
+        two.mutex("m")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     assert!(begun.elapsed() < at_once(kind));
     assert_eq!(leasehold::testing::stats(&two).listening, 0);
 }
@@ -139,7 +168,12 @@ pub(super) async fn a_timed_acquire_times_out(kind: Kind) {
     let wait = busy_timeout(kind);
     let times_out = async |client: &leasehold::Client| {
         let begun = Instant::now();
-        let got = client.mutex("m").try_lock_for(wait).await.unwrap();
+        let got = client
+            .mutex("m")
+            .try_lock_for(wait)
+            .await
+            .optional()
+            .unwrap();
         assert!(got.is_none());
         assert_timed_out(kind, begun, wait);
     };
@@ -158,15 +192,25 @@ pub(super) async fn try_lock_for_acquires_a_lock_that_is_released_in_time(kind: 
         .await;
         guard.release().await.unwrap();
     });
-    assert!(got.unwrap().is_some());
+    assert!(got.optional().unwrap().is_some());
 }
 
 pub(super) async fn try_lock_for_with_a_zero_timeout_tries_once(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let guard = one.mutex("m").try_lock_for(Duration::ZERO).await.unwrap();
+    let guard = one
+        .mutex("m")
+        .try_lock_for(Duration::ZERO)
+        .await
+        .optional()
+        .unwrap();
     assert!(guard.is_some());
-    let other = two.mutex("m").try_lock_for(Duration::ZERO).await.unwrap();
+    let other = two
+        .mutex("m")
+        .try_lock_for(Duration::ZERO)
+        .await
+        .optional()
+        .unwrap();
     assert!(other.is_none());
     assert_eq!(leasehold::testing::stats(&two).lines, 0);
 }
@@ -178,7 +222,7 @@ pub(super) async fn names_do_not_block_each_other(kind: Kind) {
     let name = |n: u32| format!("name:{n}");
     let mut guards = vec![];
     for n in 0..100 {
-        guards.push(client.mutex(&name(n)).try_lock().await.unwrap().unwrap());
+        guards.push(client.mutex(&name(n)).try_lock().await.unwrap());
     }
     // A client with a bounded table of names would forget the held ones here.
     for n in 100..300 {
@@ -186,7 +230,7 @@ pub(super) async fn names_do_not_block_each_other(kind: Kind) {
         guard.release().await.unwrap();
     }
     for n in 0..100 {
-        let again = client.mutex(&name(n)).try_lock().await.unwrap();
+        let again = client.mutex(&name(n)).try_lock().await.optional().unwrap();
         assert!(again.is_none(), "{n}");
     }
     for guard in guards {
@@ -207,9 +251,14 @@ pub(super) async fn names_with_hash_tags_work_like_other_names(kind: Kind) {
     ];
     let mut guards = vec![];
     for name in names {
-        guards.push(one.mutex(name).try_lock().await.unwrap().unwrap());
+        guards.push(one.mutex(name).try_lock().await.unwrap());
         assert!(
-            two.mutex(name).try_lock().await.unwrap().is_none(),
+            two.mutex(name)
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_none(),
             "{name}"
         );
     }
@@ -238,7 +287,7 @@ pub(super) async fn joined_futures_of_one_task_exclude_each_other(kind: Kind) {
         assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0);
         tokio::task::yield_now().await;
         inside.fetch_sub(1, Ordering::SeqCst);
-        assert!(mutex.try_lock().await.unwrap().is_none());
+        assert!(mutex.try_lock().await.optional().unwrap().is_none());
         guard.release().await.unwrap();
     };
     tokio::join!(branch(), branch(), branch());

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Client, Error, LeaseState, Mutex, MutexGuard};
+use leasehold::{Client, Error, LeaseState, Mutex, MutexGuard, OptionalExtension};
 use leasehold_test::timing::{assert_held, at_once};
 use leasehold_test::{
     Backend, Canceler, Kind, PAST_TTL, Random, TTL, assert_lost_at_renewal, eventually,
@@ -38,13 +38,13 @@ pub(super) async fn an_owner_reenters_and_the_store_counts_each_acquisition(kind
     let inner = mutex.lock().await.unwrap();
     assert_eq!(inner.hold_id(), outer.hold_id());
     assert_eq!(count(&seen).await, 2);
-    let tried = mutex
-        .try_lock()
-        .await
-        .unwrap()
-        .expect("the owner re-enters");
+    let tried = mutex.try_lock().await.expect("the owner re-enters");
     assert_eq!(count(&seen).await, 3);
-    let waited = mutex.try_lock_for(Duration::from_secs(9)).await.unwrap();
+    let waited = mutex
+        .try_lock_for(Duration::from_secs(9))
+        .await
+        .optional()
+        .unwrap();
     assert_eq!(count(&seen).await, 4);
     // Re-entering through a guard sends no request.
     let nested = inner.reenter();
@@ -60,7 +60,7 @@ pub(super) async fn an_owner_reenters_and_the_store_counts_each_acquisition(kind
     assert_eq!(count(&seen).await, 2);
     nested.release().await.unwrap();
     assert_eq!(count(&seen).await, 1);
-    assert!(seen.try_lock().await.unwrap().is_none());
+    assert!(seen.try_lock().await.optional().unwrap().is_none());
     outer.release().await.unwrap();
     assert!(!seen.is_locked().await.unwrap());
     assert_eq!((stats(&one).owners, stats(&one).owed), (0, 0));
@@ -86,8 +86,16 @@ pub(super) async fn two_owners_exclude_each_other(kind: Kind) {
     assert_ne!(one, two);
     let (mine, yours) = (client.mutex("m").owner(&one), client.mutex("m").owner(&two));
     let guard = mine.lock().await.unwrap();
-    assert!(yours.try_lock().await.unwrap().is_none());
-    assert!(client.mutex("m").try_lock().await.unwrap().is_none());
+    assert!(yours.try_lock().await.optional().unwrap().is_none());
+    assert!(
+        client
+            .mutex("m")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     let waiter = spawn({
         let yours = yours.clone();
         async move { yours.lock().await.unwrap() }
@@ -104,7 +112,7 @@ pub(super) async fn two_owners_exclude_each_other(kind: Kind) {
     assert!(!mine.is_held_by(&two).await.unwrap());
     inner.release().await.unwrap();
     let next = waiter.await.unwrap();
-    assert!(mine.try_lock().await.unwrap().is_none());
+    assert!(mine.try_lock().await.optional().unwrap().is_none());
     assert_eq!(mine.hold_count(&two).await.unwrap(), 1);
     next.release().await.unwrap();
 }
@@ -116,7 +124,7 @@ pub(super) async fn tasks_of_one_owner_share_the_hold(kind: Kind) {
     let mutex = client.mutex("m").owner(&owner);
     // Later tasks re-enter the first task's hold, whether the lock was free or they had to wait.
     let (a, b) = tokio::join!(mutex.try_lock(), mutex.try_lock());
-    let (a, b) = (a.unwrap().unwrap(), b.unwrap().unwrap());
+    let (a, b) = (a.unwrap(), b.unwrap());
     assert_eq!(mutex.hold_count(&owner).await.unwrap(), 2);
     a.release().await.unwrap();
     b.release().await.unwrap();
@@ -164,7 +172,7 @@ pub(super) async fn an_owners_waiter_reenters_when_the_owner_acquires_elsewhere(
     waiters_parked(&client).await;
     // Deleting the key publishes nothing, so only the owner's other acquisition wakes the waiter.
     store.remove("m").await;
-    let tried = mutex.try_lock().await.unwrap();
+    let tried = mutex.try_lock().await.optional().unwrap();
     let waited = timeout(at_once(kind), waiter).await;
     let waited = waited.expect("the waiter re-enters").unwrap();
     if let Some(tried) = tried {
@@ -199,10 +207,10 @@ pub(super) async fn the_hold_count_is_exact_through_a_thousand_reentries(kind: K
         guards.pop().unwrap().release().await.unwrap();
         assert_eq!(mutex.hold_count(&owner).await.unwrap(), depth);
     }
-    assert!(seen.try_lock().await.unwrap().is_none());
+    assert!(seen.try_lock().await.optional().unwrap().is_none());
     guards.pop().unwrap().release().await.unwrap();
     assert!(!seen.is_locked().await.unwrap());
-    assert!(seen.try_lock().await.unwrap().is_some());
+    assert!(seen.try_lock().await.optional().unwrap().is_some());
 }
 
 /// Redisson: `RedissonLockTest` (`testReentrancy`).
@@ -303,7 +311,7 @@ pub(super) async fn random_reentries_leak_nothing(kind: Kind) {
     let competitor = spawn(async move {
         let mutex = other.mutex("m");
         while !tasks.iter().all(tokio::task::JoinHandle::is_finished) {
-            let Some(guard) = mutex.try_lock().await.unwrap() else {
+            let Some(guard) = mutex.try_lock().await.optional().unwrap() else {
                 sleep(Duration::from_millis(1)).await;
                 continue;
             };
@@ -348,7 +356,7 @@ async fn churn(mutex: Mutex, inside: Arc<AtomicU64>, mut random: Random, cancele
                 }
             }
             2 => {
-                if let Some(guard) = mutex.try_lock().await.unwrap() {
+                if let Some(guard) = mutex.try_lock().await.optional().unwrap() {
                     inside.fetch_add(1, Ordering::SeqCst);
                     guards.push(guard);
                 }
@@ -421,7 +429,7 @@ pub(super) async fn invalid_uses_of_an_owner_are_rejected(kind: Kind) {
     let config = |error: Option<Error>| assert!(matches!(error, Some(Error::Config(_))));
     let mutex = one.mutex("m").owner(&foreign);
     config(mutex.lock().await.err());
-    config(mutex.try_lock().await.err());
+    config(mutex.try_lock().await.optional().err());
     config(one.mutex("m").is_held_by(&foreign).await.err());
     config(one.mutex("m").hold_count(&foreign).await.err());
     let longest = Duration::from_secs(60);
@@ -446,7 +454,7 @@ pub(super) async fn forgetting_one_guard_forgets_the_whole_hold(kind: Kind) {
     two.release().await.unwrap();
     assert_eq!(mutex.hold_count(&hold).await.unwrap(), 2);
     assert!(
-        mutex.try_lock().await.unwrap().is_none(),
+        mutex.try_lock().await.optional().unwrap().is_none(),
         "the hold no longer belongs to the owner"
     );
     let plain = client.mutex("m");
@@ -522,7 +530,14 @@ pub(super) async fn an_adopted_hold_is_renewed_and_released_by_the_adopter(kind:
     sleep(PAST_TTL).await;
     assert_held(kind, adopted.lease()).await;
     assert!(two.mutex("m").is_held_by(&hold).await.unwrap());
-    assert!(one.mutex("m").try_lock().await.unwrap().is_none());
+    assert!(
+        one.mutex("m")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     let again = two.mutex("m").adopt(hold.clone()).await;
     assert!(
         matches!(again, Err(Error::Config(_))),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error};
+use leasehold::{Client, Error, OptionalExtension};
 use leasehold_test::{Backend, Kind, PAST_TTL, TTL, assert_lost_at_renewal, limit};
 
 /// Redisson: `RedissonLockTest` (`testRemainTimeToLive`), `RedissonFairLockTest`
@@ -78,8 +78,14 @@ pub(super) async fn a_key_of_another_type_is_rejected_and_left_unchanged(kind: K
     let mutex = client.mutex("m");
     let protocol = |error: Option<Error>| assert!(matches!(error, Some(Error::Protocol(_))));
     protocol(mutex.lock().await.err());
-    protocol(mutex.try_lock().await.err());
-    protocol(mutex.try_lock_for(Duration::from_secs(5)).await.err());
+    protocol(mutex.try_lock().await.optional().err());
+    protocol(
+        mutex
+            .try_lock_for(Duration::from_secs(5))
+            .await
+            .optional()
+            .err(),
+    );
     protocol(mutex.force_unlock().await.err());
     protocol(mutex.status().await.err());
     protocol(mutex.is_locked().await.err());

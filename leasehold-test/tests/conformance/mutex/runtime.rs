@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use leasehold::{Client, Error, Lease, LeaseState, MutexGuard};
+use leasehold::{Client, Error, Lease, LeaseState, MutexGuard, OptionalExtension};
 use leasehold_test::{Backend, HANG, Kind, LONG, PAST_TTL, TTL};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::Instant;
@@ -29,7 +29,7 @@ fn store_with_held_lock(runtime: &Runtime, kind: Kind) -> (Backend, Client, Mute
 fn assert_acquirable(runtime: &Runtime, client: &Client) {
     let mutex = client.mutex("m");
     let next = runtime.block_on(mutex.try_lock_for(HANG));
-    runtime.block_on(next.unwrap().unwrap().release()).unwrap();
+    runtime.block_on(next.unwrap().release()).unwrap();
 }
 
 /// Report: <https://github.com/hexcowboy/rslock/issues/30>
@@ -94,7 +94,10 @@ pub(super) async fn try_lock_succeeds_right_after_the_guard_is_dropped(kind: Kin
     let client = store.client().await;
     let mutex = client.mutex("m");
     for pass in 0..50 {
-        assert!(mutex.try_lock().await.unwrap().is_some(), "pass {pass}");
+        assert!(
+            mutex.try_lock().await.optional().unwrap().is_some(),
+            "pass {pass}"
+        );
     }
 }
 
@@ -108,8 +111,12 @@ pub(super) fn a_client_returns_closed_after_runtime_shutdown(kind: Kind) {
         let mutex = client.mutex("n");
         let errors = [
             mutex.lock().await.err(),
-            mutex.try_lock().await.err(),
-            mutex.try_lock_for(Duration::from_secs(50)).await.err(),
+            mutex.try_lock().await.optional().err(),
+            mutex
+                .try_lock_for(Duration::from_secs(50))
+                .await
+                .optional()
+                .err(),
             mutex.status().await.err(),
             client.list("*").await.err(),
             guard.release().await.err(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use leasehold::testing::{Stats, stats};
-use leasehold::{Backoff, Client, MutexGuard, Wait};
+use leasehold::{Backoff, Client, MutexGuard, OptionalExtension, Wait};
 use leasehold_test::timing::{assert_no_timer_wake, at_once, busy_timeout, settles};
 use leasehold_test::{Backend, Canceler, Kind, Random, eventually, limit, spawn, waiters_parked};
 use tokio::task::JoinHandle;
@@ -182,7 +182,14 @@ pub(super) async fn a_timed_out_waiter_does_not_affect_the_next(kind: Kind) {
     let rounds = if kind == Kind::Memory { 5 } else { 1 };
     for _ in 0..rounds {
         let wait = busy_timeout(kind);
-        assert!(two.mutex("m").try_lock_for(wait).await.unwrap().is_none());
+        assert!(
+            two.mutex("m")
+                .try_lock_for(wait)
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         settles(kind, "no state remains", || stats(&two).left() == 0).await;
     }
     let waiter = subscribed_waiter(&two).await;
@@ -222,7 +229,14 @@ pub(super) async fn try_lock_does_not_queue_behind_waiters(kind: Kind) {
     let guard = one.mutex("m").lock().await.unwrap();
     let waiter = subscribed_waiter(&two).await;
     let begun = Instant::now();
-    assert!(two.mutex("m").try_lock().await.unwrap().is_none());
+    assert!(
+        two.mutex("m")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     assert!(begun.elapsed() < at_once(kind));
     guard.release().await.unwrap();
     waiter.await.unwrap().release().await.unwrap();
@@ -232,7 +246,7 @@ pub(super) async fn try_lock_does_not_queue_behind_waiters(kind: Kind) {
 async fn assert_left_nothing(client: &Client, other: &Client) {
     eventually("no release is pending", async || stats(client).owed == 0).await;
     assert_no_leaks(client);
-    let free = other.mutex("m").try_lock().await.unwrap();
+    let free = other.mutex("m").try_lock().await.optional().unwrap();
     free.expect("the lock is free").release().await.unwrap();
 }
 
@@ -273,7 +287,12 @@ pub(super) async fn a_dropped_release_future_still_releases(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let assert_released = async || {
-        let guard = two.mutex("m").try_lock_for(at_once(kind)).await.unwrap();
+        let guard = two
+            .mutex("m")
+            .try_lock_for(at_once(kind))
+            .await
+            .optional()
+            .unwrap();
         let guard = guard.expect("the lock was released");
         guard.release().await.unwrap();
     };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::LockKind;
+use leasehold::{LockKind, OptionalExtension};
 use leasehold_test::{Backend, Kind, LONG, eventually};
 
 use super::assert_names;
@@ -17,7 +17,7 @@ pub(super) async fn semaphores_that_are_aliases_never_exceed_their_size(kind: Ki
         assert!(other.try_set_permits(1).await.unwrap());
         let brief = crashed.clone().fixed_lease(Duration::from_secs(1));
         let _ = brief.acquire().await.unwrap().forget();
-        assert_names(other.try_acquire().await, names);
+        assert_names(other.try_acquire().await.optional(), names);
         let has_expired = async || crashed.available_permits().await.unwrap() == 1;
         eventually("the permit expires", has_expired).await;
         assert_names(other.acquire().await, names);
@@ -26,7 +26,7 @@ pub(super) async fn semaphores_that_are_aliases_never_exceed_their_size(kind: Ki
         // Each works for as long as the other has no permits.
         for semaphore in [&crashed, &other] {
             let permit = semaphore.acquire().await.unwrap();
-            assert!(semaphore.try_acquire().await.unwrap().is_none());
+            assert!(semaphore.try_acquire().await.optional().unwrap().is_none());
             permit.release().await.unwrap();
             assert_eq!(semaphore.permits().await.unwrap(), 1);
         }
@@ -39,7 +39,7 @@ pub(super) async fn deleting_one_of_two_aliases_ends_the_collision(kind: Kind) {
     for names in BOTH_ORDERS {
         let [held, other] = names.map(|name| client.permit_semaphore(name).size(1));
         let permit = held.acquire().await.unwrap();
-        assert_names(other.try_acquire().await, names);
+        assert_names(other.try_acquire().await.optional(), names);
         assert!(!other.delete().await.unwrap());
         assert_eq!(held.acquired_permits().await.unwrap(), 1);
         assert!(held.delete().await.unwrap());

@@ -1,5 +1,6 @@
 //! A name can contain any character.
 
+use leasehold::OptionalExtension;
 use leasehold_test::{Backend, Kind};
 
 pub(super) async fn a_nul_byte_does_not_hide_a_reader_from_an_upgrade(kind: Kind) {
@@ -7,7 +8,7 @@ pub(super) async fn a_nul_byte_does_not_hide_a_reader_from_an_upgrade(kind: Kind
     let (one, two) = backend.clients().await;
     let first = one.rw_lock("tenant\0a").read().await.unwrap();
     let second = two.rw_lock("tenant\0a").read().await.unwrap();
-    assert!(first.try_upgrade().await.unwrap().is_none());
+    assert!(first.try_upgrade().await.optional().unwrap().is_none());
     second.release().await.unwrap();
-    assert!(first.try_upgrade().await.unwrap().is_some());
+    assert!(first.try_upgrade().await.optional().unwrap().is_some());
 }

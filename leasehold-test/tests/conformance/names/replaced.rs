@@ -1,6 +1,6 @@
 //! Another kind of lock takes the name of a lock that was removed.
 
-use leasehold::{Client, Error, MutexGuard, Wire, testing};
+use leasehold::{Client, Error, MutexGuard, OptionalExtension, Wire, testing};
 use leasehold_test::{Backend, Kind, LONG, eventually, long_timeouts};
 
 async fn replace(backend: &Backend, client: &Client) -> MutexGuard {
@@ -42,7 +42,7 @@ pub(super) async fn every_guard_of_a_replaced_hold_learns_of_the_loss(kind: Kind
     let outer = mutex.lock().await.unwrap();
     backend.remove("x").await;
     let reader = client.rw_lock("x").read().await.unwrap();
-    assert!(!matches!(mutex.try_lock().await, Ok(Some(_))));
+    assert!(!matches!(mutex.try_lock().await.optional(), Ok(Some(_))));
     assert!(!outer.is_held());
     reader.release().await.unwrap();
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use leasehold::{Error, testing};
+use leasehold::{Error, OptionalExtension, testing};
 use leasehold_test::{Backend, Canceler, Kind, Random, TaskSet, eventually};
 
 use super::{handle, setup};
@@ -15,12 +15,33 @@ pub(super) async fn no_more_permits_are_granted_than_exist(kind: Kind) {
     let (_store, one, two) = setup(kind, 2).await;
     let first = handle(&one).acquire().await.unwrap();
     assert_eq!(first.hold_id().as_str().len(), 32);
-    let second = handle(&two).try_acquire().await.unwrap().unwrap();
-    assert!(handle(&one).try_acquire().await.unwrap().is_none());
-    assert!(handle(&two).try_acquire().await.unwrap().is_none());
+    let second = handle(&two).try_acquire().await.unwrap();
+    assert!(
+        handle(&one)
+            .try_acquire()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
+    assert!(
+        handle(&two)
+            .try_acquire()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     first.release().await.unwrap();
-    let third = handle(&two).try_acquire().await.unwrap().unwrap();
-    assert!(handle(&one).try_acquire().await.unwrap().is_none());
+    let third = handle(&two).try_acquire().await.unwrap();
+    assert!(
+        handle(&one)
+            .try_acquire()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     second.release().await.unwrap();
     third.release().await.unwrap();
     assert_eq!(handle(&one).available_permits().await.unwrap(), 2);
@@ -33,10 +54,17 @@ pub(super) async fn several_permits_are_acquired_and_released_atomically(kind: K
     let (_store, one, two) = setup(kind, 5).await;
     let three = handle(&one).acquire_many(3).await.unwrap();
     assert_eq!(handle(&two).available_permits().await.unwrap(), 2);
-    assert!(handle(&two).try_acquire_many(3).await.unwrap().is_none());
+    assert!(
+        handle(&two)
+            .try_acquire_many(3)
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     // A failed attempt acquires no permits.
     assert_eq!(handle(&two).available_permits().await.unwrap(), 2);
-    let two_more = handle(&two).try_acquire_many(2).await.unwrap().unwrap();
+    let two_more = handle(&two).try_acquire_many(2).await.unwrap();
     assert_eq!(handle(&one).acquired_permits().await.unwrap(), 5);
     three.release().await.unwrap();
     assert_eq!(handle(&one).available_permits().await.unwrap(), 3);

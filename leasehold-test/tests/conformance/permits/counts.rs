@@ -1,6 +1,6 @@
 //! Setting and querying the number of permits.
 
-use leasehold::{Client, Error};
+use leasehold::{Client, Error, OptionalExtension};
 use leasehold_test::{Backend, Kind};
 
 use super::{handle, setup};
@@ -20,7 +20,14 @@ pub(super) async fn an_uninitialized_semaphore_has_no_permits(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
     assert_eq!(counts(&client).await, (0, 0, 0));
-    assert!(handle(&client).try_acquire().await.unwrap().is_none());
+    assert!(
+        handle(&client)
+            .try_acquire()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     assert!(!handle(&client).delete().await.unwrap());
 }
 
@@ -44,7 +51,14 @@ pub(super) async fn the_total_can_change_while_permits_are_held(kind: Kind) {
         let all = i64::try_from(all).unwrap();
         assert_eq!(counts(&one).await, (available, 3, all));
     }
-    assert!(handle(&two).try_acquire().await.unwrap().is_none());
+    assert!(
+        handle(&two)
+            .try_acquire()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     three.release().await.unwrap();
     assert_eq!(counts(&one).await, (2, 0, 2));
 }
@@ -79,9 +93,9 @@ pub(super) async fn names_are_independent_and_kinds_cannot_share_one(kind: Kind)
     let held = handle(&one).acquire().await.unwrap();
     other.acquire().await.unwrap().release().await.unwrap();
     let lock = one.mutex("m").lock().await.unwrap();
-    let refused = one.permit_semaphore("m").try_acquire().await;
+    let refused = one.permit_semaphore("m").try_acquire().await.optional();
     assert!(matches!(refused, Err(Error::Protocol(_))), "{refused:?}");
-    let refused = one.mutex("s").try_lock().await;
+    let refused = one.mutex("s").try_lock().await.optional();
     assert!(matches!(refused, Err(Error::Protocol(_))), "{refused:?}");
     lock.release().await.unwrap();
     held.release().await.unwrap();

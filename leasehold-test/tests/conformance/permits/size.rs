@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use leasehold::{Client, Error, PermitSemaphore, testing};
+use leasehold::{Client, Error, OptionalExtension, PermitSemaphore, testing};
 use leasehold_test::{Backend, Kind, spawn, step, waiters_parked};
 
 use super::{handle, setup};
@@ -37,7 +37,10 @@ pub(super) async fn the_first_acquires_create_the_semaphore_once(kind: Kind) {
     for _ in 0..2 {
         let attempts = handles.iter().cycle().take(8);
         let permits = join_all(attempts.map(PermitSemaphore::try_acquire)).await;
-        let permits: Vec<_> = permits.into_iter().filter_map(Result::unwrap).collect();
+        let permits: Vec<_> = permits
+            .into_iter()
+            .filter_map(|it| it.optional().unwrap())
+            .collect();
         assert_eq!(permits.len(), 3);
         assert_eq!(counts(&handle(&two)).await, (0, 3, 3));
         for permit in permits {
@@ -58,7 +61,7 @@ pub(super) async fn queries_report_the_size_without_creating_the_semaphore(kind:
 pub(super) async fn an_existing_total_overrides_the_size(kind: Kind) {
     let (_store, one, two) = setup(kind, 0).await;
     let semaphore = sized(&two, 2);
-    assert!(semaphore.try_acquire().await.unwrap().is_none());
+    assert!(semaphore.try_acquire().await.optional().unwrap().is_none());
     assert_eq!(counts(&semaphore).await, (0, 0, 0));
     handle(&one).set_permits(5).await.unwrap();
     let permit = semaphore.acquire().await.unwrap();
@@ -73,13 +76,27 @@ pub(super) async fn a_restored_count_excludes_the_held_permits(kind: Kind) {
     evict_count(&one).await;
     let semaphore = sized(&two, 3);
     assert_eq!(counts(&semaphore).await, (1, 2, 3));
-    assert!(semaphore.try_acquire_many(2).await.unwrap().is_none());
+    assert!(
+        semaphore
+            .try_acquire_many(2)
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     assert_eq!(counts(&handle(&one)).await, (1, 2, 3));
     evict_count(&one).await;
     let last = semaphore.acquire().await.unwrap();
-    assert!(semaphore.try_acquire().await.unwrap().is_none());
+    assert!(semaphore.try_acquire().await.optional().unwrap().is_none());
     evict_count(&one).await;
-    assert!(sized(&two, 1).try_acquire().await.unwrap().is_none());
+    assert!(
+        sized(&two, 1)
+            .try_acquire()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     assert_eq!(counts(&semaphore).await, (-2, 3, 1));
     held.release().await.unwrap();
     last.release().await.unwrap();
@@ -134,7 +151,11 @@ pub(super) async fn an_invalid_size_or_a_larger_request_is_rejected(kind: Kind) 
     let errors = [
         sized(&client, 0).acquire().await.unwrap_err(),
         sized(&client, 0).available_permits().await.unwrap_err(),
-        sized(&client, 1 << 53).try_acquire().await.unwrap_err(),
+        sized(&client, 1 << 53)
+            .try_acquire()
+            .await
+            .optional()
+            .unwrap_err(),
         sized(&client, 2).acquire_many(3).await.unwrap_err(),
     ];
     for error in errors {

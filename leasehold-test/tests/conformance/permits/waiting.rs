@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Client, Permit};
+use leasehold::{Client, OptionalExtension, Permit};
 use leasehold_test::timing::{assert_no_timer_wake, at_once, busy_timeout};
 use leasehold_test::{
     Backend, HANG, Kind, assert_timed_out, eventually, limit, spawn, waiters_parked,
@@ -58,9 +58,20 @@ pub(super) async fn try_acquire_for_times_out(kind: Kind) {
     let (_store, one, two) = setup(kind, 1).await;
     let held = handle(&one).acquire().await.unwrap();
     let (begun, wait) = (Instant::now(), busy_timeout(kind));
-    assert!(handle(&two).try_acquire_for(wait).await.unwrap().is_none());
+    assert!(
+        handle(&two)
+            .try_acquire_for(wait)
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     assert_timed_out(kind, begun, wait);
-    let none = handle(&two).try_acquire_for(Duration::ZERO).await.unwrap();
+    let none = handle(&two)
+        .try_acquire_for(Duration::ZERO)
+        .await
+        .optional()
+        .unwrap();
     assert!(none.is_none());
     held.release().await.unwrap();
 }
@@ -74,7 +85,7 @@ pub(super) async fn try_acquire_for_acquires_a_permit_that_is_released_in_time(k
         waiters_parked(&two).await;
         held.release().await.unwrap();
     });
-    got.unwrap().unwrap().release().await.unwrap();
+    got.unwrap().release().await.unwrap();
 }
 
 pub(super) async fn setting_or_adding_permits_wakes_a_waiter(kind: Kind) {

@@ -70,6 +70,6 @@ fn blocking_work_sees_its_interrupt_and_is_resumed() {
         lease.report_interrupted();
     };
     job.run_until(&shutdown, work).unwrap();
-    let (resumed, _guard) = job.try_start().unwrap().unwrap();
+    let (resumed, _guard) = job.try_start().unwrap();
     assert_eq!(resumed.attempt(), 1);
 }

@@ -41,7 +41,7 @@ pub(super) async fn the_store_keeps_the_last_runs_and_the_last_success(kind: Kin
     assert!(finished.period == period && !finished.host.is_empty());
     assert!(finished.ended().unwrap() >= finished.started() + SHORT);
 
-    let (run, guard) = job.try_start().await.unwrap().unwrap();
+    let (run, guard) = job.try_start().await.unwrap();
     let end = run.period().end();
     run.finish(failed(&"é\n".repeat(5000))).await.unwrap();
     guard.release().await.unwrap();
@@ -62,7 +62,7 @@ pub(super) async fn a_run_that_does_not_return_is_recorded_as_such(kind: Kind) {
         pending::<()>().await;
     };
     lost.clone().ttl(TTL).try_run(hang).await.unwrap_err();
-    drop(dropped.try_start().await.unwrap().unwrap());
+    drop(dropped.try_start().await.unwrap());
     let job = panicked.clone();
     let task = spawn(async move { job.try_run(async |_, _| panic!("on purpose")).await });
     assert!(task.await.unwrap_err().is_panic());
@@ -80,7 +80,7 @@ pub(super) async fn a_reset_makes_the_period_due_again(kind: Kind) {
     let store = Backend::start(kind).await;
     let job = store.client().await.job("x", CENTURY);
     assert!(!job.reset().await.unwrap());
-    let (run, guard) = job.try_start().await.unwrap().unwrap();
+    let (run, guard) = job.try_start().await.unwrap();
     assert!(job.reset().await.unwrap());
     assert!(matches!(try_run(&job).await, JobOutcome::Busy { .. }));
     run.finish(RunOutcome::Succeeded).await.unwrap();
@@ -95,7 +95,7 @@ pub(super) async fn any_replica_repeats_a_failed_run_until_the_attempts_are_used
     let (one, two) = store.clients().await;
     let [one, two] = [one, two].map(|client| client.job("x", CENTURY).attempts(3));
     for (attempt, job) in [(1, &one), (2, &two), (3, &one)] {
-        let (run, guard) = job.try_start().await.unwrap().unwrap();
+        let (run, guard) = job.try_start().await.unwrap();
         assert_eq!(run.attempt(), attempt);
         next_after_claim(&two).await;
         run.finish(failed("no")).await.unwrap();
@@ -128,7 +128,7 @@ pub(super) async fn a_waiting_replica_repeats_a_run_that_fails(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let [first, standby] = [&one, &two].map(|client| client.job("x", CENTURY).attempts(2));
-    let (run, guard) = first.try_start().await.unwrap().unwrap();
+    let (run, guard) = first.try_start().await.unwrap();
     let fail = async {
         leasehold_test::waiters_parked(&two).await;
         run.finish(failed("no")).await.unwrap();

@@ -5,7 +5,7 @@ use std::future::pending;
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::future::join_all;
-use leasehold::{Client, Error, Job, JobOutcome, Memory, Period, Wire, testing};
+use leasehold::{Client, Error, Job, JobOutcome, Memory, OptionalExtension, Period, Wire, testing};
 use leasehold_test::LONG;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -99,9 +99,9 @@ async fn a_skipped_call_reports_the_time_until_the_next_period() {
 async fn every_kind_of_caller_keeps_the_retry_delay() {
     let [job, ..] = replicas().await;
     let (job, start) = (job.attempts(9).retry_delay(SECOND * 40), Instant::now());
-    let fail = async |wait| match job.try_start_for(wait).await.unwrap() {
-        Ok((_run, guard)) => guard.release().await.is_ok(),
-        Err(_) => false,
+    let fail = async |wait| match job.try_start_for(wait).await.optional().unwrap() {
+        Some((_run, guard)) => guard.release().await.is_ok(),
+        None => false,
     };
     // The last retry would be due after the end of the period.
     for (wait, runs, elapsed) in [

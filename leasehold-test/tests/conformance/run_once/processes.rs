@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold::OptionalExtension;
 use leasehold::RunOutcome::Abandoned;
 use leasehold_test::time::ROUNDING;
 use leasehold_test::{Backend, HolderProcess, Kind, LONG, TTL, eventually, step};
@@ -32,7 +33,7 @@ pub(super) async fn the_minimum_outlives_the_process(kind: Kind) {
     let store = Backend::start(kind).await;
     let mutex = store.client().await.mutex("x");
     hold_and_exit(&store, LONG).await;
-    assert!(mutex.try_lock().await.unwrap().is_none());
+    assert!(mutex.try_lock().await.optional().unwrap().is_none());
     assert!(lasts_for_long(&mutex).await);
     assert!(mutex.force_unlock().await.unwrap());
 
@@ -48,7 +49,7 @@ pub(super) async fn the_minimum_outlives_a_killed_process(kind: Kind) {
     process.held().await;
     process.kill().await;
     let mutex = store.client().await.mutex("x");
-    assert!(mutex.try_lock().await.unwrap().is_none());
+    assert!(mutex.try_lock().await.optional().unwrap().is_none());
     assert!(lasts_for_long(&mutex).await);
 }
 
@@ -71,7 +72,7 @@ pub(super) async fn a_killed_runner_is_repeated_once_with_two_attempts(kind: Kin
     process.kill().await;
     let job = store.client().await.job("x", CENTURY).attempts(2);
     let retry = step("the retry", job.try_start_for(LONG)).await;
-    let (_run, guard) = retry.unwrap().unwrap();
+    let (_run, guard) = retry.unwrap();
     let status = job.status().await.unwrap();
     assert_eq!(summary(status.previous_run), Some((1, Some(Abandoned))));
     assert_eq!(summary(status.last_run), Some((2, None)));

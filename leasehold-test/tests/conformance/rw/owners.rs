@@ -1,7 +1,7 @@
 //! Reentrant read and write holds.
 
 use leasehold::testing::stats;
-use leasehold::{Backoff, Error, Wait};
+use leasehold::{Backoff, Error, OptionalExtension, Wait};
 use leasehold_test::timing::{at_once, busy_timeout};
 use leasehold_test::{Backend, HANG, Kind, PAST_TTL, TTL, eventually, spawn};
 use tokio::time::sleep;
@@ -15,10 +15,17 @@ pub(super) async fn an_owner_can_read_while_it_writes(kind: Kind) {
     let lock = one.rw_lock("m").owner(&owner);
     let writer = lock.write().await.unwrap();
     let reader = lock.read().await.unwrap();
-    assert!(one.rw_lock("m").try_read().await.unwrap().is_none());
+    assert!(
+        one.rw_lock("m")
+            .try_read()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     writer.release().await.unwrap();
-    let shared = other.try_read().await.unwrap().unwrap();
-    assert!(other.try_write().await.unwrap().is_none());
+    let shared = other.try_read().await.unwrap();
+    assert!(other.try_write().await.optional().unwrap().is_none());
     reader.release().await.unwrap();
     shared.release().await.unwrap();
     other.write().await.unwrap().release().await.unwrap();
@@ -55,9 +62,9 @@ pub(super) async fn a_reading_owner_cannot_upgrade_to_write(kind: Kind) {
     let lock = client.rw_lock("m").owner(&owner);
     let reader = lock.read().await.unwrap();
     assert!(matches!(lock.write().await, Err(Error::Config(_))));
-    assert!(lock.try_write().await.unwrap().is_none());
+    assert!(lock.try_write().await.optional().unwrap().is_none());
     let wait = busy_timeout(kind);
-    assert!(lock.try_write_for(wait).await.unwrap().is_none());
+    assert!(lock.try_write_for(wait).await.optional().unwrap().is_none());
     assert_eq!(lock.read_hold_count(&owner).await.unwrap(), 1);
     reader.release().await.unwrap();
     // An owner that holds the write lock can re-enter it, even while it also reads.
@@ -84,7 +91,14 @@ pub(super) async fn read_reentries_are_counted_and_leak_nothing(kind: Kind) {
         assert_eq!(lock.read_hold_count(&owner).await.unwrap(), count);
     }
     for (guard, left) in guards.into_iter().zip((0..5).rev()) {
-        assert!(two.rw_lock("m").try_write().await.unwrap().is_none());
+        assert!(
+            two.rw_lock("m")
+                .try_write()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         guard.release().await.unwrap();
         assert_eq!(lock.read_hold_count(&owner).await.unwrap(), left);
     }
@@ -112,7 +126,14 @@ pub(super) async fn a_read_hold_outlives_the_owners_write_hold(kind: Kind) {
     writer.release().await.unwrap();
     for _ in 0..4 {
         sleep(PAST_TTL / 4).await;
-        assert!(two.rw_lock("m").try_write().await.unwrap().is_none());
+        assert!(
+            two.rw_lock("m")
+                .try_write()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
     }
     reader.release().await.unwrap();
     two.rw_lock("m")
@@ -141,10 +162,22 @@ pub(super) async fn a_downgrade_gives_the_owner_a_reentrant_read_hold(kind: Kind
     let writer = one.rw_lock("m").write().await.unwrap();
     let other = writer.reenter();
     let reader = writer.downgrade().await.unwrap();
-    assert!(two.rw_lock("m").try_read().await.unwrap().is_none());
+    assert!(
+        two.rw_lock("m")
+            .try_read()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     drop(other);
     eventually("other clients can read", async || {
-        two.rw_lock("m").try_read().await.unwrap().is_some()
+        two.rw_lock("m")
+            .try_read()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
     })
     .await;
     reader.release().await.unwrap();

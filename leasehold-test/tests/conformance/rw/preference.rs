@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Backoff, Client, RwLock, Wait, WriteGuard};
+use leasehold::{Backoff, Client, OptionalExtension, RwLock, Wait, WriteGuard};
 use leasehold_test::time::ROUNDING;
 use leasehold_test::{
     Backend, Kind, LONG, WAIT, eventually, flush_retries, limit, spawn, step, waiters_parked,
@@ -16,7 +16,7 @@ const INTENT_TTL: Duration = Duration::from_secs(5);
 const WORK: Duration = Duration::from_millis(10);
 
 async fn admits_readers(client: &Client) -> bool {
-    let Some(reader) = client.rw_lock("m").try_read().await.unwrap() else {
+    let Some(reader) = client.rw_lock("m").try_read().await.optional().unwrap() else {
         return false;
     };
     reader.release().await.unwrap();
@@ -43,7 +43,7 @@ async fn overlapping_readers(lock: RwLock) -> JoinHandle<()> {
     spawn(async move {
         loop {
             sleep(WORK).await;
-            let next = lock.try_read().await.unwrap();
+            let next = lock.try_read().await.optional().unwrap();
             current.release().await.unwrap();
             current = match next {
                 Some(next) => next,
@@ -66,6 +66,7 @@ pub(super) async fn only_a_writer_with_preference_gets_past_overlapping_readers(
         two.rw_lock("m")
             .try_write_for(wait)
             .await
+            .optional()
             .unwrap()
             .is_none()
     );
@@ -201,15 +202,15 @@ pub(super) async fn a_writer_that_does_not_wait_any_more_blocks_nobody(kind: Kin
     let (one, two) = store.clients().await;
     let _reader = one.rw_lock("m").read().await.unwrap();
     let lock = two.rw_lock("m").prefer_writers();
-    assert!(lock.try_write().await.unwrap().is_none());
+    assert!(lock.try_write().await.optional().unwrap().is_none());
     assert!(admits_readers(&one).await);
 
-    assert!(lock.try_write_for(WAIT).await.unwrap().is_none());
+    assert!(lock.try_write_for(WAIT).await.optional().unwrap().is_none());
     // On a busy machine, the removal may continue in the background.
     eventually("the rollback ends", async || stats(&two).left() == 0).await;
     assert!(admits_readers(&one).await);
 
-    let writer = spawn(async move { lock.try_write_for(LONG).await });
+    let writer = spawn(async move { lock.try_write_for(LONG).await.optional() });
     until_readers_are_blocked(&one).await;
     two.close().await;
     assert!(admits_readers(&one).await);
@@ -222,12 +223,12 @@ pub(super) async fn a_waiting_writer_does_not_block_the_current_holders(kind: Ki
     let lock = one.rw_lock("m").owner(&one.owner()).prefer_writers();
     let outer = lock.read().await.unwrap();
     let waiting = waiting_writer(&two).await;
-    let nested = lock.try_read().await.unwrap().unwrap();
+    let nested = lock.try_read().await.unwrap();
     nested.release().await.unwrap();
 
-    let writer = outer.try_upgrade().await.unwrap().unwrap();
+    let writer = outer.try_upgrade().await.unwrap();
     outer.release().await.unwrap();
-    let under_write = lock.try_read().await.unwrap().unwrap();
+    let under_write = lock.try_read().await.unwrap();
     under_write.release().await.unwrap();
     let downgraded = writer.downgrade().await.unwrap();
     assert!(!waiting.is_finished());
@@ -247,7 +248,7 @@ pub(super) async fn short_waits_do_not_keep_a_dead_writers_intent(kind: Kind) {
     }
     let retrying = one.rw_lock("m").prefer_writers();
     eventually("readers are admitted between two waits", async || {
-        let writer = retrying.try_write_for(WORK * 10).await;
+        let writer = retrying.try_write_for(WORK * 10).await.optional();
         assert!(!matches!(writer, Ok(Some(_))));
         admits_readers(&one).await
     })

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::Error;
+use leasehold::{Error, OptionalExtension};
 use leasehold_test::{Backend, Kind};
 
 /// Report: <https://github.com/redisson/redisson/issues/4400>
@@ -74,7 +74,7 @@ pub(super) async fn a_hold_can_be_adopted_only_in_its_own_mode(kind: Kind) {
         Err(Error::Lost(_))
     ));
     let reader = lock.adopt_read(hold).await.unwrap();
-    assert!(mine.try_write().await.unwrap().is_none());
+    assert!(mine.try_write().await.optional().unwrap().is_none());
     reader.release().await.unwrap();
     let hold = mine.write().await.unwrap().forget();
     let fixed = lock.clone().fixed_lease(lease);
@@ -118,7 +118,10 @@ pub(super) async fn invalid_settings_are_rejected(kind: Kind) {
         lock.clone().outage(Duration::ZERO),
     ] {
         assert!(matches!(bad.read().await, Err(Error::Config(_))));
-        assert!(matches!(bad.try_write().await, Err(Error::Config(_))));
+        assert!(matches!(
+            bad.try_write().await.optional(),
+            Err(Error::Config(_))
+        ));
     }
     assert_eq!(lock.status().await.unwrap(), None);
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use leasehold::Error;
+use leasehold::{Error, OptionalExtension};
 use leasehold_test::timing::busy_timeout;
 use leasehold_test::{Backend, Kind, Random, spawn};
 
@@ -19,8 +19,8 @@ pub(super) async fn readers_share_the_lock_and_exclude_writers(kind: Kind) {
         two.read().await.unwrap(),
     ];
     for reader in readers {
-        assert!(one.try_write().await.unwrap().is_none());
-        assert!(two.try_write().await.unwrap().is_none());
+        assert!(one.try_write().await.optional().unwrap().is_none());
+        assert!(two.try_write().await.optional().unwrap().is_none());
         reader.release().await.unwrap();
     }
     two.write().await.unwrap().release().await.unwrap();
@@ -34,12 +34,12 @@ pub(super) async fn a_writer_excludes_readers_and_writers(kind: Kind) {
     let (one, two) = (one.rw_lock("m"), two.rw_lock("m"));
     let writer = one.write().await.unwrap();
     for lock in [&one, &two] {
-        assert!(lock.try_read().await.unwrap().is_none());
-        assert!(lock.try_write().await.unwrap().is_none());
+        assert!(lock.try_read().await.optional().unwrap().is_none());
+        assert!(lock.try_write().await.optional().unwrap().is_none());
         let wait = busy_timeout(kind);
         let (read, write) = tokio::join!(lock.try_read_for(wait), lock.try_write_for(wait));
-        assert!(read.unwrap().is_none());
-        assert!(write.unwrap().is_none());
+        assert!(read.optional().unwrap().is_none());
+        assert!(write.optional().unwrap().is_none());
     }
     writer.release().await.unwrap();
     two.read().await.unwrap().release().await.unwrap();
@@ -123,7 +123,7 @@ pub(super) async fn a_former_reader_does_not_weaken_the_next_write_lock(kind: Ki
             }
         }
         let writer = one.write().await.unwrap();
-        assert!(two.try_read().await.unwrap().is_none(), "{case}");
+        assert!(two.try_read().await.optional().unwrap().is_none(), "{case}");
         writer.release().await.unwrap();
     }
 }
@@ -134,8 +134,8 @@ pub(super) async fn a_mutex_and_a_read_write_lock_reject_each_others_key(kind: K
     let refused = |error: Error| assert!(matches!(error, Error::Protocol(_)), "{error:?}");
     let held = one.mutex("m").lock().await.unwrap();
     let lock = two.rw_lock("m");
-    refused(lock.try_read().await.unwrap_err());
-    refused(lock.try_write().await.unwrap_err());
+    refused(lock.try_read().await.optional().unwrap_err());
+    refused(lock.try_write().await.optional().unwrap_err());
     refused(lock.force_unlock().await.unwrap_err());
     refused(lock.status().await.unwrap_err());
     held.release().await.unwrap();
@@ -143,11 +143,11 @@ pub(super) async fn a_mutex_and_a_read_write_lock_reject_each_others_key(kind: K
     let (reader, mutex) = (lock.read().await.unwrap(), one.mutex("m"));
     refused(mutex.adopt(reader.hold_id().clone()).await.unwrap_err());
     assert!(reader.is_held());
-    refused(mutex.try_lock().await.unwrap_err());
+    refused(mutex.try_lock().await.optional().unwrap_err());
     refused(mutex.force_unlock().await.unwrap_err());
     refused(mutex.status().await.unwrap_err());
     reader.release().await.unwrap();
     let writer = lock.write().await.unwrap();
-    refused(mutex.try_lock().await.unwrap_err());
+    refused(mutex.try_lock().await.optional().unwrap_err());
     writer.release().await.unwrap();
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Client, RwLock};
+use leasehold::{Client, OptionalExtension, RwLock};
 use leasehold_test::{Backend, Kind, eventually, limit, spawn, waiters_parked};
 use tokio::sync::Barrier;
 use tokio::time::Instant;
@@ -75,7 +75,14 @@ pub(super) async fn a_downgrade_admits_waiting_readers(kind: Kind) {
     for reader in readers {
         reader.await.unwrap();
     }
-    assert!(two.rw_lock("m").try_write().await.unwrap().is_none());
+    assert!(
+        two.rw_lock("m")
+            .try_write()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     reader.release().await.unwrap();
     assert_woken_only_by_messages(&two);
 }

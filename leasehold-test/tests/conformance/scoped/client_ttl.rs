@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error, Lease, Memory, MultiLock, RedLock};
+use leasehold::{Client, Error, Lease, Memory, MultiLock, OptionalExtension, RedLock};
 use leasehold_test::{Backend, Kind, LONG, TTL};
 use tokio::time::sleep;
 
@@ -63,7 +63,7 @@ async fn each_multi_lock_member_is_renewed_with_the_ttl_of_its_client() {
 #[tokio::test(start_paused = true)]
 async fn a_red_lock_needs_one_ttl_within_its_longest_lease() {
     let lock = |ttls: [Duration; 3]| RedLock::new(ttls.map(client_with), "m");
-    let rejection = async |lock: &RedLock| match lock.try_lock().await {
+    let rejection = async |lock: &RedLock| match lock.try_lock().await.optional() {
         Err(Error::Config(invalid)) => invalid.to_string(),
         other => panic!("{other:?}"),
     };
@@ -86,7 +86,12 @@ async fn an_invalid_client_ttl_is_rejected() {
     for ttl in [Duration::ZERO, Duration::from_millis(149), Duration::MAX] {
         let connected = Client::builder().ttl(ttl).connect("memory:").await;
         assert!(matches!(connected, Err(Error::Config(why)) if why.to_string().contains("`ttl`")));
-        let overridden = client_with(ttl).mutex("m").ttl(TTL).try_lock().await;
+        let overridden = client_with(ttl)
+            .mutex("m")
+            .ttl(TTL)
+            .try_lock()
+            .await
+            .optional();
         assert!(matches!(overridden, Err(Error::Config(_))));
     }
 }

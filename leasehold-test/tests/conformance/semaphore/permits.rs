@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Error, Semaphore, testing};
+use leasehold::{Error, OptionalExtension, Semaphore, testing};
 use leasehold_test::timing::LEASE;
 use leasehold_test::{Backend, Kind, eventually};
 
@@ -22,7 +22,14 @@ pub(super) async fn permits_are_set_once(kind: Kind) {
     assert!(semaphore.try_set_permits(2).await.unwrap());
     assert!(!two.semaphore("s").try_set_permits(9).await.unwrap());
     assert_eq!(free(&semaphore).await, 2);
-    assert!(semaphore.try_acquire_many(2).await.unwrap());
+    assert!(
+        semaphore
+            .try_acquire_many(2)
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
     // A semaphore with no available permits is still initialized.
     assert!(!two.semaphore("s").try_set_permits(2).await.unwrap());
     assert_eq!(free(&semaphore).await, 0);
@@ -71,7 +78,14 @@ pub(super) async fn available_permits_tracks_acquires_and_releases(kind: Kind) {
     semaphore.release().await.unwrap();
     semaphore.acquire_many(5).await.unwrap();
     assert_eq!(free(&semaphore).await, 5);
-    assert!(!semaphore.try_acquire_many(6).await.unwrap());
+    assert!(
+        semaphore
+            .try_acquire_many(6)
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     semaphore.release_many(5).await.unwrap();
     assert_eq!(free(&semaphore).await, 10);
 }
@@ -97,7 +111,7 @@ pub(super) async fn removing_permits_can_make_the_count_negative(kind: Kind) {
     semaphore.acquire_many(10).await.unwrap();
     semaphore.add_permits(-5).await.unwrap();
     assert_eq!(free(&semaphore).await, -5);
-    assert!(!semaphore.try_acquire().await.unwrap());
+    assert!(semaphore.try_acquire().await.optional().unwrap().is_none());
     semaphore.release_many(10).await.unwrap();
     assert_eq!(free(&semaphore).await, 5);
     semaphore.acquire_many(5).await.unwrap();
@@ -114,7 +128,7 @@ pub(super) async fn drain_permits_acquires_all_available_permits(kind: Kind) {
     semaphore.acquire_many(3).await.unwrap();
     assert_eq!(semaphore.drain_permits().await.unwrap(), 7);
     assert_eq!(semaphore.drain_permits().await.unwrap(), 0);
-    assert!(!semaphore.try_acquire().await.unwrap());
+    assert!(semaphore.try_acquire().await.optional().unwrap().is_none());
 }
 
 /// Redisson: `RedissonSemaphoreTest` (`testReleaseIfExists`).
@@ -151,11 +165,18 @@ pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
     let (wait, long) = (Duration::from_millis(1), MAX_PERMITS + 1);
     for permits in [0, long] {
         refused(semaphore.acquire_many(permits).await);
-        refused(semaphore.try_acquire_many(permits).await.map(drop));
+        refused(
+            semaphore
+                .try_acquire_many(permits)
+                .await
+                .optional()
+                .map(drop),
+        );
         refused(
             semaphore
                 .try_acquire_many_for(permits, wait)
                 .await
+                .optional()
                 .map(drop),
         );
         refused(semaphore.release_many(permits).await);
@@ -174,7 +195,7 @@ pub(super) async fn i32_max_permits_can_be_acquired_and_released(kind: Kind) {
     let semaphore = store.client().await.semaphore("s");
     semaphore.try_set_permits(MAX_PERMITS).await.unwrap();
     semaphore.acquire_many(MAX_PERMITS).await.unwrap();
-    assert!(!semaphore.try_acquire().await.unwrap());
+    assert!(semaphore.try_acquire().await.optional().unwrap().is_none());
     semaphore.release_many(MAX_PERMITS).await.unwrap();
     // The available count can exceed the limit for a single call.
     semaphore.release_many(MAX_PERMITS).await.unwrap();
@@ -187,9 +208,9 @@ pub(super) async fn names_do_not_share_permits(kind: Kind) {
     let (one, two) = (client.semaphore("{s}:1"), client.semaphore("{s}:2"));
     one.try_set_permits(1).await.unwrap();
     two.try_set_permits(1).await.unwrap();
-    assert!(one.try_acquire().await.unwrap());
-    assert!(two.try_acquire().await.unwrap());
-    assert!(!one.try_acquire().await.unwrap());
+    assert!(one.try_acquire().await.optional().unwrap().is_some());
+    assert!(two.try_acquire().await.optional().unwrap().is_some());
+    assert!(one.try_acquire().await.optional().unwrap().is_none());
 }
 
 /// Derived from Redisson's source; no public report is known.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use leasehold::{Client, Error, testing};
+use leasehold::{Client, Error, OptionalExtension, testing};
 use leasehold_test::timing::{assert_no_timer_wake, at_once, busy_timeout};
 use leasehold_test::{
     Backend, HANG, Kind, TaskSet, assert_timed_out, eventually, spawn, waiters_parked,
@@ -46,7 +46,7 @@ pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
     let waiting = waiter(&two, 1).await;
     semaphore.release().await.unwrap();
     assert_notified(kind, &two, waiting).await;
-    assert!(!semaphore.try_acquire().await.unwrap());
+    assert!(semaphore.try_acquire().await.optional().unwrap().is_none());
     assert_eq!(testing::stats(&two).woken_by_timer, 0);
     assert_no_leaks(&one);
     assert_no_leaks(&two);
@@ -98,9 +98,23 @@ pub(super) async fn a_timed_acquire_times_out(kind: Kind) {
     let client = store.client().await;
     let semaphore = client.semaphore("s");
     let (begun, wait) = (Instant::now(), busy_timeout(kind));
-    assert!(!semaphore.try_acquire_for(wait).await.unwrap());
+    assert!(
+        semaphore
+            .try_acquire_for(wait)
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     assert_timed_out(kind, begun, wait);
-    assert!(!semaphore.try_acquire_for(Duration::ZERO).await.unwrap());
+    assert!(
+        semaphore
+            .try_acquire_for(Duration::ZERO)
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     assert_no_leaks(&client);
 }
 
@@ -110,7 +124,8 @@ pub(super) async fn try_acquire_for_acquires_permits_that_are_released_in_time(k
     let (one, two) = store.clients().await;
     let semaphore = one.semaphore("s");
     let acquiring = two.semaphore("s");
-    let waiting = spawn(async move { acquiring.try_acquire_many_for(4, 3 * HANG).await });
+    let waiting =
+        spawn(async move { acquiring.try_acquire_many_for(4, 3 * HANG).await.optional() });
     eventually("the waiter subscribes", async || {
         testing::stats(&two).listening == 1
     })
@@ -121,7 +136,7 @@ pub(super) async fn try_acquire_for_acquires_permits_that_are_released_in_time(k
     let got = timeout(at_once(kind), waiting)
         .await
         .expect("the waiter was woken");
-    assert!(got.unwrap().unwrap());
+    assert!(got.unwrap().unwrap().is_some());
     assert_no_timer_wake(&two);
 }
 

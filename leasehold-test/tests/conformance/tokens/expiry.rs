@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error, MultiLock, Mutex, RedLock, Token, Wire};
+use leasehold::{Client, Error, MultiLock, Mutex, OptionalExtension, RedLock, Token, Wire};
 use leasehold_test::{Backend, Kind, LONG, TTL, eventually};
 
 const TOKEN_TTL: Duration = Duration::from_secs(1);
@@ -58,7 +58,7 @@ async fn next_tokens(client: &Client) -> Vec<Token> {
     let preferred = rw_lock("preferred").prefer_writers().write().await.unwrap();
     let reader = rw_lock("upgraded").write().await.unwrap().downgrade().await;
     let reader = reader.unwrap();
-    let upgraded = reader.try_upgrade().await.unwrap().unwrap();
+    let upgraded = reader.try_upgrade().await.unwrap();
     for writer in [preferred, upgraded] {
         tokens.push(writer.token().unwrap());
         writer.release().await.unwrap();
@@ -157,7 +157,7 @@ pub(super) async fn an_invalid_token_ttl_is_rejected(kind: Kind) {
         expiring(&client, "m").token_ttl(Duration::from_millis(999)),
         expiring(&client, "m").token_ttl(Duration::MAX),
     ] {
-        let error = mutex.try_lock().await.unwrap_err();
+        let error = mutex.try_lock().await.optional().unwrap_err();
         let names_it =
             matches!(&error, Error::Config(why) if why.to_string().contains("`token_ttl`"));
         assert!(names_it, "{error:?}");

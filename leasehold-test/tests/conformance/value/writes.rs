@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Error, Wire};
+use leasehold::{Error, OptionalExtension, Wire};
 use leasehold_test::{Backend, Kind, LONG, eventually, long_timeouts};
 
 pub(super) async fn any_bytes_pass_from_holder_to_holder(kind: Kind) {
@@ -13,7 +13,14 @@ pub(super) async fn any_bytes_pass_from_holder_to_holder(kind: Kind) {
         let guard = mutex.lock().await.unwrap();
         assert_eq!(guard.value(), last.as_ref());
         assert!(guard.token().is_some() && !guard.was_abandoned());
-        assert!(two.mutex("v").try_lock().await.unwrap().is_none());
+        assert!(
+            two.mutex("v")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         guard.commit(bytes.clone()).await.unwrap();
         last = Some(bytes);
         assert_eq!(two.value_mutex("v").get().await.unwrap(), last);
@@ -82,7 +89,7 @@ pub(super) async fn a_writer_can_store_and_a_reader_cannot(kind: Kind) {
         )
     };
     assert!(is_refused().await);
-    let writer = reader.try_upgrade().await.unwrap().unwrap();
+    let writer = reader.try_upgrade().await.unwrap();
     mutex.store_as(writer.hold_id(), 1).await.unwrap();
     assert!(is_refused().await);
     assert_eq!(mutex.get().await.unwrap(), Some(1));
@@ -151,7 +158,7 @@ pub(super) async fn an_undecodable_value_stays_and_its_lock_is_released(kind: Ki
             "{text}"
         );
     }
-    let guard = mutex.try_lock().await.unwrap().unwrap();
+    let guard = mutex.try_lock().await.unwrap();
     assert_eq!(
         (guard.value(), guard.was_abandoned()),
         (Some(&bytes), false)

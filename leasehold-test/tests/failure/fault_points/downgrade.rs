@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use leasehold::OptionalExtension;
 use leasehold::testing::stats;
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::{HANG, Server, eventually, long_timeouts, spawn, within};
@@ -32,8 +33,11 @@ async fn downgrade_with_fault(
     fault.fired().await;
     if awaited {
         let reader = within(&label, downgrade).await.unwrap().unwrap();
-        assert!(others.try_write().await.unwrap().is_none(), "{label}");
-        let other = others.try_read().await.unwrap();
+        assert!(
+            others.try_write().await.optional().unwrap().is_none(),
+            "{label}"
+        );
+        let other = others.try_read().await.optional().unwrap();
         assert!(other.is_some(), "{label}: the write lock is still held");
         other.unwrap().release().await.unwrap();
         reader.release().await.unwrap();

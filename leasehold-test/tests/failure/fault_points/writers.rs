@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use leasehold::OptionalExtension;
 use leasehold::testing::stats;
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::{Server, eventually, long_timeouts, spawn, step};
@@ -29,7 +30,7 @@ async fn upgrade_with_fault(server: Arc<Server>, case: Case) {
     let fault = proxy.inject(Trigger::script("rw_upgrade"), case.point, case.then);
     if case.awaited {
         let (writer, _) = tokio::join!(step(&label, reader.try_upgrade()), fault.fired());
-        let writer = writer.unwrap().unwrap();
+        let writer = writer.unwrap();
         assert!(writer.token().is_some(), "{label}");
         let count = others.write_hold_count(writer.hold_id()).await.unwrap();
         assert_eq!(count, 1, "{label}");
@@ -75,7 +76,10 @@ async fn write_with_fault(server: Arc<Server>, case: Case) {
             drop(writer.await);
         }
         eventually(&label, async || stats(&subject).left() == 0).await;
-        assert!(others.try_read().await.unwrap().is_some(), "{label}");
+        assert!(
+            others.try_read().await.optional().unwrap().is_some(),
+            "{label}"
+        );
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use leasehold::{Error, RunOutcome, Wire};
+use leasehold::{Error, OptionalExtension, RunOutcome, Wire};
 use leasehold_test::proxy::{Action, Direction, Flow, Point, Trigger};
 use leasehold_test::time::ROUNDING;
 use leasehold_test::{
@@ -222,6 +222,7 @@ async fn each_file_waits_for_the_delay_of_its_own_holder() {
             .mutex("700")
             .try_lock()
             .await
+            .optional()
             .unwrap()
             .is_some()
     );

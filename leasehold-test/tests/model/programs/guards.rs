@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use leasehold::{
-    ActiveRun, Client, Job, LeaderGuard, MultiGuard, MutexGuard, Owner, Permit, ReadGuard, RedLock,
-    RedLockGuard, RunOutcome, ValueGuard, Wire, WriteGuard,
+    ActiveRun, Client, Job, LeaderGuard, MultiGuard, MutexGuard, OptionalExtension, Owner, Permit,
+    ReadGuard, RedLock, RedLockGuard, RunOutcome, ValueGuard, Wire, WriteGuard,
 };
 use leasehold_test::LONG;
 
@@ -50,7 +50,7 @@ macro_rules! lock {
         if $waits {
             Some($wrap(handle.$wait($($argument)?).await?))
         } else {
-            handle.$try($($argument)?).await?.map($wrap)
+            handle.$try($($argument)?).await.optional()?.map($wrap)
         }
     }};
 }
@@ -118,8 +118,8 @@ pub(super) async fn acquire(
             Guard::Leader
         ),
         Primitive::Job => {
-            let started = target.job().try_start().await?;
-            started.ok().map(|(run, guard)| Guard::Run(run, guard))
+            let started = target.job().try_start().await.optional()?;
+            started.map(|(run, guard)| Guard::Run(run, guard))
         }
         Primitive::Semaphore | Primitive::Latch | Primitive::Counter | Primitive::FloatCounter => {
             unreachable!("a number has no guard")
@@ -142,7 +142,7 @@ impl Guard {
     pub(super) async fn use_hold(&mut self, target: &Target, data: &Data) -> Result<Option<Self>> {
         let values = target.client.value_mutex(&target.name);
         match self {
-            Self::Read(guard) => return Ok(guard.try_upgrade().await?.map(Self::Write)),
+            Self::Read(guard) => return Ok(guard.try_upgrade().await.optional()?.map(Self::Write)),
             Self::Run(..) => unreachable!("a run sends no request until it ends"),
             Self::Mutex(guard) => guard.extend(LONG).await?,
             Self::Multi(guard) => guard.extend(LONG).await?,

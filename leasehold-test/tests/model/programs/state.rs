@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::guards::{PERMITS, Target};
 use super::outcome::{Result, read_back};
 use super::step::{Data, Document, Primitive};
+use leasehold::OptionalExtension;
 
 pub(super) async fn change_number(
     Target { client, name, .. }: &Target,
@@ -15,10 +16,20 @@ pub(super) async fn change_number(
     let (counter, float) = (client.counter(name), client.float_counter(name));
     Ok(match (primitive, data.choice % 3) {
         (Primitive::Semaphore, 0) => semaphore.try_set_permits(2).await?.to_string(),
-        (Primitive::Semaphore, 1) => semaphore.try_acquire().await?.to_string(),
+        (Primitive::Semaphore, 1) => semaphore
+            .try_acquire()
+            .await
+            .optional()?
+            .is_some()
+            .to_string(),
         (Primitive::Semaphore, _) => semaphore.release_if_exists(1).await?.to_string(),
         (Primitive::Latch, 0) => latch.try_set(2).await?.to_string(),
-        (Primitive::Latch, 1) => latch.try_wait_for(Duration::ZERO).await?.to_string(),
+        (Primitive::Latch, 1) => latch
+            .try_wait_for(Duration::ZERO)
+            .await
+            .optional()?
+            .is_some()
+            .to_string(),
         (Primitive::Latch, _) => format!("{:?}", latch.count_down().await?),
         (Primitive::Counter, 0) => counter.fetch_add(data.integer).await?.to_string(),
         (Primitive::Counter, _) => {

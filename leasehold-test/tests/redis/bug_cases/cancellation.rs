@@ -104,7 +104,6 @@ async fn a_cancelled_task_still_releases_its_lock(backend: Backend) {
                 .mutex("x")
                 .try_lock_for(HANG)
                 .await
-                .unwrap()
                 .expect("the lock was released");
             assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two holders");
             tokio::task::yield_now().await;

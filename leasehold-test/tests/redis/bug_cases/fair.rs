@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold::fair::Fair;
-use leasehold::{Client, Mutex, MutexGuard, testing};
+use leasehold::{Client, Mutex, MutexGuard, OptionalExtension, testing};
 use leasehold_test::{
     HANG, Kind, LONG, Random, Server, TTL, WAIT, assert_lost_at_renewal, assert_timed_out,
     eventually, spawn, waiters_parked,
@@ -96,7 +96,7 @@ async fn each_waiter_times_out_at_its_own_deadline(server: Server) {
         let mutex = clients[number % 5].fair_mutex("x");
         tries.push(spawn(async move {
             let begun = Instant::now();
-            let got = mutex.try_lock_for(2 * WAIT).await.unwrap();
+            let got = mutex.try_lock_for(2 * WAIT).await.optional().unwrap();
             assert!(got.is_none());
             // Timeouts that ran consecutively within a client would add up to two minutes.
             assert_timed_out(Kind::Redis, begun, 2 * WAIT);
@@ -107,7 +107,12 @@ async fn each_waiter_times_out_at_its_own_deadline(server: Server) {
     }
     eventually("the queue is empty", async || queue_len(&server).await == 0).await;
     held.release().await.unwrap();
-    let next = clients[1].fair_mutex("x").try_lock().await.unwrap();
+    let next = clients[1]
+        .fair_mutex("x")
+        .try_lock()
+        .await
+        .optional()
+        .unwrap();
     next.expect("the queue is empty").release().await.unwrap();
 }
 
@@ -137,7 +142,12 @@ async fn a_mismatch_between_queue_and_scores_does_not_block_the_lock(server: Ser
             server.query::<u64>(command).await;
         }
         let before = server.calls("evalsha").await;
-        let got = b.fair_mutex("x").try_lock_for(HANG).await.unwrap();
+        let got = b
+            .fair_mutex("x")
+            .try_lock_for(HANG)
+            .await
+            .optional()
+            .unwrap();
         assert!(server.calls("evalsha").await - before <= 2);
         got.expect("B acquires the lock").release().await.unwrap();
         wait_for_no_lock_keys(&server).await;
@@ -152,7 +162,7 @@ async fn a_lost_reply_leaves_no_stale_queue_entry(server: Server) {
     let b = builder.connect(&server.url()).await.unwrap();
     let held = a.fair_mutex("x").lock().await.unwrap();
     server.pause();
-    let tried = b.fair_mutex("x").try_lock_for(800 * MILLI).await;
+    let tried = b.fair_mutex("x").try_lock_for(800 * MILLI).await.optional();
     assert!(tried.is_err(), "a busy result requires a reply");
     server.resume();
     eventually("B has dequeued", async || {
@@ -160,7 +170,7 @@ async fn a_lost_reply_leaves_no_stale_queue_entry(server: Server) {
     })
     .await;
     held.release().await.unwrap();
-    let next = c.fair_mutex("x").try_lock().await.unwrap();
+    let next = c.fair_mutex("x").try_lock().await.optional().unwrap();
     next.expect("the queue is empty").release().await.unwrap();
 }
 
@@ -193,7 +203,7 @@ async fn a_grant_that_races_with_a_timeout_is_released(server: Server) {
         let mutex = without_timers(&b);
         let tried = spawn(async move {
             // A reply that misses the timeout is an error, which also leaves no hold.
-            let got = mutex.try_lock_for(wait).await.ok().flatten();
+            let got = mutex.try_lock_for(wait).await.optional().ok().flatten();
             let timed_out = got.is_none();
             if let Some(guard) = got {
                 guard.release().await.unwrap();

@@ -1,6 +1,6 @@
 //! Lock names whose keys hold other data.
 
-use leasehold::{Client, Error, HoldId, Mutex, Wire, testing};
+use leasehold::{Client, Error, HoldId, Mutex, OptionalExtension, Wire, testing};
 use leasehold_test::server::query;
 use leasehold_test::{HANG, Server, within};
 use redis::aio::MultiplexedConnection;
@@ -30,8 +30,11 @@ async fn call_all(mutex: &Mutex) -> Vec<(&'static str, Option<Error>)> {
     let foreign_hold: HoldId = "71b96ce8-2746-4f0c-9d6e-0d7c1f3a5b11:1".parse().unwrap();
     vec![
         ("lock", mutex.lock().await.err()),
-        ("try_lock", mutex.try_lock().await.err()),
-        ("try_lock_for", mutex.try_lock_for(HANG).await.err()),
+        ("try_lock", mutex.try_lock().await.optional().err()),
+        (
+            "try_lock_for",
+            mutex.try_lock_for(HANG).await.optional().err(),
+        ),
         ("force_unlock", mutex.force_unlock().await.err()),
         ("status", mutex.status().await.err()),
         ("is_locked", mutex.is_locked().await.err()),
@@ -71,7 +74,7 @@ async fn every_mutex_operation_rejects_a_key_of_another_type(server: Server) {
         for (kind, mutex) in kinds(&client, name) {
             if name == "text" && kind.starts_with("plain") {
                 // In the plain format, any string is a held lock.
-                assert!(mutex.try_lock().await.unwrap().is_none());
+                assert!(mutex.try_lock().await.optional().unwrap().is_none());
                 continue;
             }
             let calls = server.calls("evalsha").await;
@@ -110,8 +113,8 @@ async fn a_hash_that_is_not_a_lock_is_rejected_and_preserved(server: Server) {
         let mutex = client.mutex(name);
         for error in [
             within(name, mutex.lock()).await.err(),
-            mutex.try_lock().await.err(),
-            mutex.try_lock_for(HANG).await.err(),
+            mutex.try_lock().await.optional().err(),
+            mutex.try_lock_for(HANG).await.optional().err(),
             mutex.force_unlock().await.err(),
             mutex.status().await.err(),
             mutex.is_locked().await.err(),
@@ -147,7 +150,7 @@ async fn a_lock_of_another_kind_is_neither_acquired_nor_force_unlocked(server: S
         let _: u64 = query(&mut raw, &write).await;
         let _: u64 = query(&mut raw, &["PEXPIRE", name, "600000"]).await;
         for (kind, mutex) in kinds(&client, name) {
-            match mutex.try_lock().await {
+            match mutex.try_lock().await.optional() {
                 Ok(None) | Err(Error::Protocol(_)) => {}
                 other => panic!("a {kind} mutex on a {mode} lock: {other:?}"),
             }
@@ -168,7 +171,7 @@ async fn a_lock_of_another_kind_is_neither_acquired_nor_force_unlocked(server: S
     for (ours, theirs) in [(0, 3), (3, 0)] {
         let guard = kinds(&client, "m")[ours].1.lock().await.unwrap();
         let other = &kinds(&client, "m")[theirs].1;
-        match other.try_lock().await {
+        match other.try_lock().await.optional() {
             Ok(None) | Err(Error::Protocol(_)) => {}
             taken => panic!("two formats hold one name: {taken:?}"),
         }

@@ -1,6 +1,6 @@
 //! A closed client sends no more requests and reports its remaining holds accurately.
 
-use leasehold::{Error, testing};
+use leasehold::{Error, OptionalExtension, testing};
 use leasehold_test::{Backend, TTL, TaskSet, flush_retries, limit};
 use tokio::time::{Instant, sleep};
 
@@ -47,7 +47,7 @@ async fn close_stops_renewals_and_waiters(backend: Backend) {
         assert!(matches!(waited.unwrap(), Err(Error::Closed(_))));
     }
     assert!(matches!(
-        a.mutex("other").try_lock().await,
+        a.mutex("other").try_lock().await.optional(),
         Err(Error::Closed(_))
     ));
     // Let the server execute the requests that were in flight during the close.

@@ -1,5 +1,6 @@
 //! Names that resemble other names or their derived keys.
 
+use leasehold::OptionalExtension;
 use leasehold::testing;
 use leasehold_test::{Backend, HANG, eventually};
 use tokio::time::timeout;
@@ -38,7 +39,7 @@ async fn separators_in_names_have_no_special_meaning(backend: Backend) {
     let owner = a.owner();
     let mut guards = Vec::new();
     for (number, name) in names.into_iter().enumerate() {
-        let free = b.mutex(name).try_lock().await.unwrap();
+        let free = b.mutex(name).try_lock().await.optional().unwrap();
         free.expect("locking another name does not affect this one")
             .release()
             .await
@@ -54,7 +55,7 @@ async fn separators_in_names_have_no_special_meaning(backend: Backend) {
         for (_, guard) in guards.extract_if(.., |(held, _)| *held == name) {
             guard.release().await.unwrap();
         }
-        let free = b.mutex(name).try_lock().await.unwrap();
+        let free = b.mutex(name).try_lock().await.optional().unwrap();
         free.expect("the lock is fully released")
             .release()
             .await
@@ -81,7 +82,7 @@ async fn names_are_compared_byte_for_byte(backend: Backend) {
     for (one, two) in &twins {
         let shown: String = one.escape_debug().take(20).collect();
         let guard = a.mutex(one).lock().await.unwrap();
-        let other = b.mutex(two).try_lock().await.unwrap();
+        let other = b.mutex(two).try_lock().await.optional().unwrap();
         let other = other.unwrap_or_else(|| panic!("{shown}: two names map to one lock"));
         for (name, held) in [(one, guard), (two, other)] {
             let waiting = waiter(&b, &b.mutex(name)).await;

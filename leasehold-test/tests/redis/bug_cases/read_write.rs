@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error, HoldId, Refusal, testing};
+use leasehold::{Client, Error, HoldId, OptionalExtension, Refusal, testing};
 use leasehold_test::{Backend, HANG, PAST_TTL, Server, TTL, eventually, spawn};
 use tokio::time::sleep;
 
@@ -97,8 +97,8 @@ async fn a_read_write_lock_rejects_a_key_of_another_type(server: Server) {
         let errors = [
             lock.read().await.err(),
             lock.write().await.err(),
-            lock.try_read_for(HANG).await.err(),
-            lock.try_write_for(HANG).await.err(),
+            lock.try_read_for(HANG).await.optional().err(),
+            lock.try_write_for(HANG).await.optional().err(),
             lock.force_unlock().await.err(),
             lock.status().await.err(),
         ];
@@ -157,7 +157,7 @@ async fn separators_in_read_write_lock_names_have_no_special_meaning(server: Ser
     ];
     let mut guards = vec![];
     for name in names {
-        let free = other.rw_lock(name).try_write().await.unwrap();
+        let free = other.rw_lock(name).try_write().await.optional().unwrap();
         free.expect("locking another name does not affect this one")
             .release()
             .await
@@ -168,11 +168,19 @@ async fn separators_in_read_write_lock_names_have_no_special_meaning(server: Ser
         writer.release().await.unwrap();
     }
     for (name, guards) in names.into_iter().zip(guards) {
-        assert!(other.rw_lock(name).try_write().await.unwrap().is_none());
+        assert!(
+            other
+                .rw_lock(name)
+                .try_write()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         for guard in guards {
             guard.release().await.unwrap();
         }
-        let free = other.rw_lock(name).try_write().await.unwrap();
+        let free = other.rw_lock(name).try_write().await.optional().unwrap();
         free.expect("A has no renewal or pending release")
             .release()
             .await
@@ -193,9 +201,9 @@ async fn read_and_write_holds_renew_and_release_when_out_of_memory(server: Serve
         .query::<()>(&["CONFIG", "SET", "maxmemory", "1"])
         .await;
     let refused = [
-        client.rw_lock("more").try_read().await.err(),
-        client.rw_lock("shared").try_read().await.err(),
-        client.rw_lock("more").try_write().await.err(),
+        client.rw_lock("more").try_read().await.optional().err(),
+        client.rw_lock("shared").try_read().await.optional().err(),
+        client.rw_lock("more").try_write().await.optional().err(),
     ];
     for error in refused {
         let full = matches!(error, Some(Error::Refused(Refusal::OutOfMemory(_))));

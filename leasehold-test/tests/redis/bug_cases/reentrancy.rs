@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use leasehold::HoldId;
 use leasehold::testing::{Call, call};
+use leasehold::{HoldId, OptionalExtension};
 use leasehold_test::{Backend, Random, spawn};
 use tokio::time::Instant;
 
@@ -78,7 +78,7 @@ async fn constantly_expiring_leases_never_overlap(backend: Backend) {
         tasks.push(spawn(async move {
             let mutex = client.mutex("x").fixed_lease(Duration::from_millis(20));
             while claims.lock().unwrap().len() <= 50 {
-                let Some(guard) = mutex.try_lock().await.unwrap() else {
+                let Some(guard) = mutex.try_lock().await.optional().unwrap() else {
                     tokio::time::sleep(Duration::from_millis(1)).await;
                     continue;
                 };

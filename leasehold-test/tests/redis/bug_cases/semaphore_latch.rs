@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error, Refusal, testing};
+use leasehold::{Client, Error, OptionalExtension, Refusal, testing};
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::{
     Backend, HANG, Server, TaskSet, WAIT, eventually, long_timeouts, spawn, step, waiters_parked,
@@ -115,7 +115,10 @@ async fn a_latch_wait_completes_without_a_subscription(server: Server) {
         Action::Stall,
     );
     let open = step("the timeout", b.latch("l").try_wait_for(WAIT)).await;
-    assert!(!open.unwrap(), "the latch is still closed");
+    assert!(
+        open.optional().unwrap().is_none(),
+        "the latch is still closed"
+    );
     mute.fired().await;
     let latch = b.latch("l");
     let waiting = spawn(async move { latch.wait().await.unwrap() });
@@ -155,7 +158,7 @@ async fn reusing_a_latch_strands_no_waiter(backend: Backend) {
         let mut waiters = TaskSet::default();
         for _ in 0..10 {
             let latch = others.latch("l");
-            waiters.spawn(async move { latch.try_wait_for(HANG).await.unwrap() });
+            waiters.spawn(async move { latch.try_wait_for(HANG).await.optional().unwrap() });
         }
         waiters_parked(&others).await;
         latch.count_down().await.unwrap();
@@ -163,7 +166,10 @@ async fn reusing_a_latch_strands_no_waiter(backend: Backend) {
         tokio::task::yield_now().await;
         latch.count_down().await.unwrap();
         let all = waiters.join_all().await;
-        assert!(all.into_iter().all(|open| open), "a waiter timed out");
+        assert!(
+            all.into_iter().all(|open| open.is_some()),
+            "a waiter timed out"
+        );
     }
     assert_eq!(testing::stats(&others).woken_by_timer, 0, "a waiter polled");
 }
@@ -205,7 +211,7 @@ async fn semaphore_release_and_countdown_work_when_out_of_memory(server: Server)
     server
         .query::<()>(&["CONFIG", "SET", "maxmemory", "1"])
         .await;
-    let refused = semaphore.try_acquire().await;
+    let refused = semaphore.try_acquire().await.optional();
     let full = matches!(refused, Err(Error::Refused(Refusal::OutOfMemory(_))));
     assert!(full, "{refused:?}");
     semaphore.release().await.unwrap();

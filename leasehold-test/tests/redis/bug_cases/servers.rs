@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error, LeaseState, Mutex, Refusal, testing};
+use leasehold::{Client, Error, LeaseState, Mutex, OptionalExtension, Refusal, testing};
 use leasehold_test::server::query;
 use leasehold_test::{
     DURABLE, HANG, PAST_TTL, Server, TTL, TaskSet, assert_lost_at_renewal, eventually, spawn,
@@ -45,7 +45,7 @@ async fn run_all_operations(client: Client, mutex: Mutex, other: Mutex) {
             sleep(Duration::from_millis(5)).await;
         }
         assert_eq!(mutex.hold_count(guard.hold_id()).await.unwrap(), 1);
-        assert!(other.try_lock().await.unwrap().is_none());
+        assert!(other.try_lock().await.optional().unwrap().is_none());
         assert_eq!(mutex.holders().await.unwrap().len(), 1);
         client.list("*").await.unwrap();
         guard.release().await.unwrap();
@@ -119,7 +119,7 @@ async fn every_mutex_kind_renews_and_releases_when_out_of_memory(server: Server)
     }
     query::<()>(&mut raw, &["CONFIG", "SET", "maxmemory", "1"]).await;
     for (kind, mutex) in kinds(&other, "more") {
-        let refused = mutex.try_lock().await;
+        let refused = mutex.try_lock().await.optional();
         let full = matches!(refused, Err(Error::Refused(Refusal::OutOfMemory(_))));
         assert!(full, "{kind}: {refused:?}");
     }

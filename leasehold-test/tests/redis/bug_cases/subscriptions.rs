@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Mutex, MutexGuard, Wire, testing};
+use leasehold::{Client, Mutex, MutexGuard, OptionalExtension, Wire, testing};
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::{
     HANG, Kind, Random, Server, TaskSet, WAIT, assert_timed_out, eventually, flush_retries,
@@ -47,7 +47,7 @@ impl Pair {
 
     fn wait(&self, limit: Duration) -> JoinHandle<Option<MutexGuard>> {
         let mutex = self.waiter.mutex("x");
-        spawn(async move { mutex.try_lock_for(limit).await.unwrap() })
+        spawn(async move { mutex.try_lock_for(limit).await.optional().unwrap() })
     }
 }
 
@@ -86,7 +86,15 @@ async fn try_lock_completes_while_subscribe_hangs() {
         .proxy
         .inject(subscribe, Point::BeforeExecution, Action::Stall);
     for _ in 0..20 {
-        assert!(pair.waiter.mutex("x").try_lock().await.unwrap().is_none());
+        assert!(
+            pair.waiter
+                .mutex("x")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap()
+                .is_none()
+        );
         assert!(pair.wait(Duration::ZERO).await.unwrap().is_none());
     }
     assert!(!fault.has_fired(), "a single attempt subscribed");
@@ -176,7 +184,7 @@ async fn timeouts_during_client_pause_leave_the_wait_queue_consistent() {
             let limit = Duration::from_millis(400);
             // During the pause, a call gets either no reply or the reply to an earlier attempt.
             let tries = tokio::join!(mutex.try_lock_for(limit), mutex.try_lock_for(limit));
-            assert!(!matches!(tries.0, Ok(Some(_))) && !matches!(tries.1, Ok(Some(_))));
+            assert!(!tries.0.is_ok() && !tries.1.is_ok());
         }
     }
     eventually("no release is pending", async || {
@@ -248,7 +256,7 @@ async fn churn(mutexes: Vec<Mutex>, mut random: Random) {
             .await
             .expect("no wait exceeds its timeout");
         // On a busy machine, the timeout can elapse before any reply arrives.
-        if let Ok(Some(guard)) = taken {
+        if let Ok(guard) = taken {
             sleep(random.up_to(short / 4)).await;
             guard.release().await.unwrap();
         }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Memory, testing};
+use leasehold::{Client, Memory, OptionalExtension, testing};
 use leasehold_test::spawn;
 use tokio::time::Instant;
 
@@ -104,11 +104,12 @@ async fn try_lock_does_not_subscribe() {
     testing::hold_back_subscriptions(&b, true).unwrap();
     let begun = Instant::now();
     for _ in 0..1000 {
-        assert!(b.mutex("x").try_lock().await.unwrap().is_none());
+        assert!(b.mutex("x").try_lock().await.optional().unwrap().is_none());
         assert!(
             b.mutex("x")
                 .try_lock_for(Duration::ZERO)
                 .await
+                .optional()
                 .unwrap()
                 .is_none()
         );
@@ -120,7 +121,14 @@ async fn try_lock_does_not_subscribe() {
     }
     assert_eq!(begun.elapsed(), Duration::ZERO);
     let limit = Duration::from_millis(200);
-    assert!(b.mutex("x").try_lock_for(limit).await.unwrap().is_none());
+    assert!(
+        b.mutex("x")
+            .try_lock_for(limit)
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     let waited = begun.elapsed();
     assert!(
         waited >= limit && waited < limit + SHORT_DELAY,
@@ -143,7 +151,7 @@ async fn a_timed_out_waiter_does_not_delay_later_waiters() {
     let begun = Instant::now();
     let wait = |limit| {
         let mutex = b.mutex("x");
-        spawn(async move { mutex.try_lock_for(limit).await.unwrap() })
+        spawn(async move { mutex.try_lock_for(limit).await.optional().unwrap() })
     };
     let first = wait(Duration::from_millis(20));
     tokio::time::sleep(SHORT_DELAY).await;

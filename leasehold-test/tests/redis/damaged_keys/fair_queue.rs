@@ -23,7 +23,7 @@ async fn a_long_queue_of_dead_waiters_is_pruned_in_steps_and_is_not_busy() {
     let error = testing::call(&redis, &fair_acquire()).await.unwrap_err();
     assert!(error.is_retryable(), "{error}");
     for client in [redis, memory] {
-        let guard = client.fair_mutex(LOCK).try_lock().await.unwrap().unwrap();
+        let guard = client.fair_mutex(LOCK).try_lock().await.unwrap();
         guard.release().await.unwrap();
     }
     assert!(harness.snapshot().await.is_empty());

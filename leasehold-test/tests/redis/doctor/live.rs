@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use leasehold::{Client, Severity, Topic};
+use leasehold::{Client, OptionalExtension, Severity, Topic};
 use leasehold_test::proxy::front::{Front, Handling};
 use leasehold_test::{DURABLE, Server, WAIT};
 
@@ -179,7 +179,12 @@ async fn a_server_that_refuses_time_only_in_scripts_is_explained() {
             .acquire()
             .await
             .unwrap_err(),
-        client.job("j", WAIT).try_start().await.unwrap_err(),
+        client
+            .job("j", WAIT)
+            .try_start()
+            .await
+            .optional()
+            .unwrap_err(),
     ] {
         assert!(error.to_string().contains("TIME"), "{error}");
     }

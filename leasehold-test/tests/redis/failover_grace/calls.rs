@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use leasehold::{Client, Error, MultiLock, RedLock, Wire};
+use leasehold::{Client, Error, MultiLock, OptionalExtension, RedLock, Wire};
 use leasehold_test::{
     DURABLE, LONG, PAST_TTL, Server, eventually, long_timeouts, step, waiters_parked,
 };
@@ -22,26 +22,48 @@ async fn try_kind(client: &Client, kind: usize) -> Option<Result<bool, Error>> {
     let (mutex, rw_lock) = (client.mutex("x"), client.rw_lock("x"));
     let both = MultiLock::of([client.mutex("x"), client.mutex("y")]);
     Some(match kind {
-        0 => mutex.try_lock().await.map(keep),
-        1 => mutex.wire(Wire::Plain).try_lock().await.map(keep),
-        2 => mutex.owner(&client.owner()).try_lock().await.map(keep),
-        3 => mutex.min_hold(LONG * 10).try_lock().await.map(keep),
-        4 => client.fair_mutex("x").try_lock().await.map(keep),
-        5 => rw_lock.try_read().await.map(keep),
-        6 => rw_lock.try_write().await.map(keep),
-        7 => client.value_mutex("x").try_lock().await.map(keep),
-        8 => both.try_lock().await.map(keep),
-        9 => client.election("x").try_campaign("v").await.map(keep),
-        10 => client
-            .job("x", LONG)
-            .try_start()
+        0 => mutex.try_lock().await.optional().map(keep),
+        1 => mutex
+            .wire(Wire::Plain)
+            .try_lock()
             .await
-            .map(|run| keep(run.ok())),
+            .optional()
+            .map(keep),
+        2 => mutex
+            .owner(&client.owner())
+            .try_lock()
+            .await
+            .optional()
+            .map(keep),
+        3 => mutex
+            .min_hold(LONG * 10)
+            .try_lock()
+            .await
+            .optional()
+            .map(keep),
+        4 => client.fair_mutex("x").try_lock().await.optional().map(keep),
+        5 => rw_lock.try_read().await.optional().map(keep),
+        6 => rw_lock.try_write().await.optional().map(keep),
+        7 => client
+            .value_mutex("x")
+            .try_lock()
+            .await
+            .optional()
+            .map(keep),
+        8 => both.try_lock().await.optional().map(keep),
+        9 => client
+            .election("x")
+            .try_campaign("v")
+            .await
+            .optional()
+            .map(keep),
+        10 => client.job("x", LONG).try_start().await.optional().map(keep),
         11 => client
             .permit_semaphore("p")
             .size(1)
             .try_acquire()
             .await
+            .optional()
             .map(keep),
         _ => return None,
     })
@@ -78,7 +100,7 @@ async fn a_new_hold_waits_for_the_longest_lease_and_two_seconds() {
     let server = Server::start().await;
     let client = connect_after_grace(&server, &server.url()).await;
     server.query::<()>(&["DEL", MARKER]).await;
-    let remaining = in_grace(client.mutex("x").try_lock().await);
+    let remaining = in_grace(client.mutex("x").try_lock().await.optional());
     assert!(remaining > LONG && remaining <= GRACE, "{remaining:?}");
 }
 
@@ -86,11 +108,11 @@ async fn a_new_hold_waits_for_the_longest_lease_and_two_seconds() {
 async fn a_promotion_starts_a_grace_on_an_open_connection() {
     let server = Server::start().await;
     let client = connect_after_grace(&server, &server.url()).await;
-    let held = client.mutex("x").try_lock().await.unwrap().unwrap();
+    let held = client.mutex("x").try_lock().await.unwrap();
     promote_again(&server).await;
     // A busy lock is no answer either.
-    in_grace(client.mutex("x").try_lock().await);
-    in_grace(client.mutex("y").try_lock().await);
+    in_grace(client.mutex("x").try_lock().await.optional());
+    in_grace(client.mutex("y").try_lock().await.optional());
     held.release().await.unwrap();
 }
 
@@ -98,7 +120,7 @@ async fn a_promotion_starts_a_grace_on_an_open_connection() {
 async fn a_timed_wait_fails_if_a_grace_has_begun_since_it_saw_the_lock_busy() {
     let server = Server::start().await;
     let client = connect_after_grace(&server, &server.url()).await;
-    let _held = client.mutex("x").try_lock().await.unwrap().unwrap();
+    let _held = client.mutex("x").try_lock().await.unwrap();
     let mutex = client.mutex("x");
     let mut waiter = pin!(mutex.try_lock_for(PAST_TTL));
     tokio::select! {
@@ -106,7 +128,7 @@ async fn a_timed_wait_fails_if_a_grace_has_begun_since_it_saw_the_lock_busy() {
         () = waiters_parked(&client) => {}
     }
     promote_again(&server).await;
-    in_grace(client.mutex("y").try_lock().await);
+    in_grace(client.mutex("y").try_lock().await.optional());
     in_grace(waiter.await);
 }
 
@@ -131,11 +153,11 @@ async fn a_holder_can_reenter_downgrade_and_release_but_not_upgrade() {
     );
     let (outer, writer) = (owned.write().await.unwrap(), alone.write().await.unwrap());
     promote_again(&server).await;
-    let inner = owned.try_write().await.unwrap().unwrap();
-    let nested = owned.try_read().await.unwrap().unwrap();
+    let inner = owned.try_write().await.unwrap();
+    let nested = owned.try_read().await.unwrap();
     let reader = writer.downgrade().await.unwrap();
-    in_grace(reader.try_upgrade().await);
-    in_grace(alone.try_read().await);
+    in_grace(reader.try_upgrade().await.optional());
+    in_grace(alone.try_read().await.optional());
     for released in [inner.release().await, outer.release().await] {
         released.unwrap();
     }
@@ -173,11 +195,11 @@ async fn an_adoption_is_a_new_hold() {
 async fn primitives_without_a_lease_ignore_the_grace() {
     let server = Server::start().await;
     let client = connect(&server.url()).await;
-    in_grace(client.mutex("x").try_lock().await);
+    in_grace(client.mutex("x").try_lock().await.optional());
     let semaphore = client.semaphore("s");
     semaphore.try_set_permits(1).await.unwrap();
-    assert!(semaphore.try_acquire().await.unwrap());
-    assert!(!semaphore.try_acquire().await.unwrap());
+    assert!(semaphore.try_acquire().await.optional().unwrap().is_some());
+    assert!(semaphore.try_acquire().await.optional().unwrap().is_none());
     assert_eq!(client.counter("c").fetch_add(1).await.unwrap(), 0);
     assert!(!client.mutex("x").is_locked().await.unwrap());
 }
@@ -220,10 +242,10 @@ async fn a_red_lock_counts_a_server_in_its_grace_as_unavailable() {
     }
     let lock = RedLock::new(&clients, "x").answer_timeout(Duration::from_secs(20));
     promote_again(&servers[0]).await;
-    let guard = lock.try_lock().await.unwrap().unwrap();
+    let guard = lock.try_lock().await.unwrap();
     guard.release().await.unwrap();
     promote_again(&servers[1]).await;
-    let error = lock.try_lock().await.unwrap_err();
+    let error = lock.try_lock().await.optional().unwrap_err();
     assert!(matches!(error, Error::NoQuorum(_)), "{error}");
     assert!(error.grace_remaining() > Some(LONG / 2), "{error}");
 }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use leasehold::Error;
+use leasehold::{Error, OptionalExtension};
 use leasehold_test::proxy::{Direction, Flow, Trigger};
 use leasehold_test::{Cluster, LONG, Proxy, Server, eventually, long_timeouts};
 use tokio::time::Instant;
@@ -27,7 +27,14 @@ async fn a_restart_with_all_data_starts_a_grace() {
         cause(&server).await == "replid"
     })
     .await;
-    in_grace(connect(&server.url()).await.mutex("x").try_lock().await);
+    in_grace(
+        connect(&server.url())
+            .await
+            .mutex("x")
+            .try_lock()
+            .await
+            .optional(),
+    );
 }
 
 #[tokio::test]
@@ -36,7 +43,7 @@ async fn a_start_in_the_future_is_replaced() {
     let client = connect_after_grace(&server, &server.url()).await;
     let future = ["HSET", MARKER, "direct", "99999999999999 missing"];
     server.query::<()>(&future).await;
-    in_grace(client.mutex("x").try_lock().await);
+    in_grace(client.mutex("x").try_lock().await.optional());
     assert_eq!(cause(&server).await, "clock");
 }
 
@@ -108,8 +115,23 @@ async fn a_client_without_the_setting_neither_writes_nor_obeys_the_marker() {
     let client = long_timeouts().connect(&server.url()).await.unwrap();
     let _first = client.mutex("x").lock().await.unwrap();
     assert_eq!(server.keys().await, ["x"]);
-    in_grace(connect(&server.url()).await.mutex("y").try_lock().await);
-    assert!(client.mutex("y").try_lock().await.unwrap().is_some());
+    in_grace(
+        connect(&server.url())
+            .await
+            .mutex("y")
+            .try_lock()
+            .await
+            .optional(),
+    );
+    assert!(
+        client
+            .mutex("y")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
 }
 
 #[tokio::test]
@@ -117,11 +139,11 @@ async fn a_query_that_fails_is_repeated_before_its_grant_counts() {
     let server = Server::start().await;
     let client = connect_in_order(&server, &server.url()).await;
     server.query::<()>(&["SCRIPT", "FLUSH"]).await;
-    let guard = client.mutex("x").try_lock().await.unwrap().unwrap();
+    let guard = client.mutex("x").try_lock().await.unwrap();
     guard.release().await.unwrap();
     server.query::<()>(&["SCRIPT", "FLUSH"]).await;
     promote_again(&server).await;
-    in_grace(client.mutex("x").try_lock().await);
+    in_grace(client.mutex("x").try_lock().await.optional());
 }
 
 #[tokio::test]
@@ -139,7 +161,7 @@ async fn each_master_of_a_cluster_has_a_marker_in_a_slot_that_it_owns() {
     let owner = cluster.master_of("0", None).await;
     let (mut near, mut far) = (None, None);
     for name in (1..100).map(|number| format!("x{number}")) {
-        let guard = client.mutex(&name).try_lock().await.unwrap().unwrap();
+        let guard = client.mutex(&name).try_lock().await.unwrap();
         guard.release().await.unwrap();
         match cluster.master_of(&name, None).await {
             master if master == owner => near = Some(name),
@@ -149,8 +171,16 @@ async fn each_master_of_a_cluster_has_a_marker_in_a_slot_that_it_owns() {
     // The old owner then needs another marker. The new one still has its own.
     let (far, other) = far.unwrap();
     cluster.move_slot("leasehold:era{0}", other).await;
-    in_grace(client.mutex(&near.unwrap()).try_lock().await);
-    assert!(client.mutex(&far).try_lock().await.unwrap().is_some());
+    in_grace(client.mutex(&near.unwrap()).try_lock().await.optional());
+    assert!(
+        client
+            .mutex(&far)
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
 }
 
 /// The marker of a prefix with a hash tag migrates with the locks, so neither node can use it.

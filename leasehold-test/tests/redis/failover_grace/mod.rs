@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use leasehold::{Client, ClientBuilder, Error};
+use leasehold::{Client, ClientBuilder, Error, OptionalExtension};
 use leasehold_test::{LONG, Port, Server, eventually, long_timeouts};
 
 const MARKER: &str = "leasehold:era";
@@ -71,7 +71,11 @@ async fn promote_again(server: &Server) {
 async fn assert_outage(client: &Client, cause: &str) {
     // The last retry of a call can also time out, if it starts just before the limit.
     eventually(cause, async || {
-        let result = client.mutex("free").try_lock_for(Duration::ZERO).await;
+        let result = client
+            .mutex("free")
+            .try_lock_for(Duration::ZERO)
+            .await
+            .optional();
         let error = result.unwrap_err();
         assert!(error.is_retryable() && error.grace_remaining().is_none());
         error.to_string().contains(cause)

@@ -1,6 +1,6 @@
 //! The era of a client that also waits for replicas.
 
-use leasehold::{ClientBuilder, Finding, Severity, Topic};
+use leasehold::{ClientBuilder, Finding, OptionalExtension, Severity, Topic};
 use leasehold_test::{Cluster, Group, Server, eventually};
 
 use super::doctor::findings;
@@ -56,7 +56,7 @@ async fn an_era_starts_only_once_enough_distinct_replicas_are_online() {
         master.query(&["HEXISTS", MARKER, "direct/2"]).await
     })
     .await;
-    in_grace(client.mutex("y").try_lock().await);
+    in_grace(client.mutex("y").try_lock().await.optional());
 }
 
 #[tokio::test]
@@ -66,14 +66,29 @@ async fn clients_with_and_without_replicas_have_separate_starts() {
     wait_until_online(master, 2).await;
     let without = connect_after_grace(master, &url).await;
     let with = protected().connect(&url).await.unwrap();
-    in_grace(with.mutex("x").try_lock().await);
-    assert!(without.mutex("y").try_lock().await.unwrap().is_some());
+    in_grace(with.mutex("x").try_lock().await.optional());
+    assert!(
+        without
+            .mutex("y")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
 
     add_age(master, MARKER, GRACE).await;
     master.query::<()>(&["HDEL", MARKER, "direct"]).await;
-    in_grace(connect(&url).await.mutex("x").try_lock().await);
+    in_grace(connect(&url).await.mutex("x").try_lock().await.optional());
     let with = protected().connect(&url).await.unwrap();
-    assert!(with.mutex("z").try_lock().await.unwrap().is_some());
+    assert!(
+        with.mutex("z")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error, Examined, Finding, RedLock, Severity, StoreUrl};
+use leasehold::{Client, Error, Examined, Finding, OptionalExtension, RedLock, Severity, StoreUrl};
 use leasehold_test::{DURABLE, Group, Server, long_timeouts};
 
 use super::in_grace;
@@ -83,7 +83,7 @@ async fn a_setting_in_the_builder_overrides_the_url() {
         ),
     ] {
         let client = builder.ttl(secs(30)).connect(&with_grace).await.unwrap();
-        assert!(expected.contains(&in_grace(client.mutex("x").try_lock().await)));
+        assert!(expected.contains(&in_grace(client.mutex("x").try_lock().await.optional())));
     }
 }
 

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use leasehold::{Client, Error};
+use leasehold::{Client, Error, OptionalExtension};
 use leasehold_test::proxy::front::{Connection, Front, Handling, Request};
 use leasehold_test::proxy::{Action, Point, Trigger};
 use leasehold_test::{LONG, Proxy, Server, eventually};
@@ -113,7 +113,11 @@ impl Sentinels {
 
 /// Asserts that a call fails for lack of witnesses.
 async fn assert_unconfirmed(client: &Client) {
-    let result = client.mutex("x").try_lock_for(Duration::from_secs(1)).await;
+    let result = client
+        .mutex("x")
+        .try_lock_for(Duration::from_secs(1))
+        .await
+        .optional();
     let error = result.unwrap_err();
     assert!(error.to_string().contains("too few sentinels"), "{error}");
 }
@@ -130,7 +134,15 @@ async fn sentinels_that_spell_the_master_differently_confirm_it_together() {
         sentinels.are_known().await;
         sentinels.set(&[0, 1], |_| {});
     }
-    assert!(client.mutex("x").try_lock().await.unwrap().is_some());
+    assert!(
+        client
+            .mutex("x")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
 }
 
 #[tokio::test]
@@ -138,10 +150,10 @@ async fn a_new_epoch_starts_a_grace_on_the_same_server() {
     let server = Server::start().await;
     let sentinels = Sentinels::start(&server, server.port()).await;
     let client = connect_after_grace(&server, &sentinels.url()).await;
-    let _held = client.mutex("x").try_lock().await.unwrap().unwrap();
+    let _held = client.mutex("x").try_lock().await.unwrap();
     sentinels.set(&[0, 1], |report| report.epoch = 2);
     sentinels.are_known().await;
-    in_grace(client.mutex("y").try_lock().await);
+    in_grace(client.mutex("y").try_lock().await.optional());
 }
 
 #[tokio::test]
@@ -149,8 +161,23 @@ async fn clients_with_and_without_sentinels_have_separate_starts() {
     let server = Server::start().await;
     let sentinels = Sentinels::start(&server, server.port()).await;
     let direct = connect_after_grace(&server, &server.url()).await;
-    in_grace(connect(&sentinels.url()).await.mutex("x").try_lock().await);
-    assert!(direct.mutex("y").try_lock().await.unwrap().is_some());
+    in_grace(
+        connect(&sentinels.url())
+            .await
+            .mutex("x")
+            .try_lock()
+            .await
+            .optional(),
+    );
+    assert!(
+        direct
+            .mutex("y")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
     let fields: Vec<String> = server.query(&["HKEYS", MARKER]).await;
     assert_eq!(fields, ["replid", "direct", "sentinel:locks:0"]);
 }
@@ -179,7 +206,15 @@ async fn one_sentinel_neither_starts_an_era_nor_confirms_it() {
     add_age(&new, MARKER, GRACE).await;
     let later = connect(&sentinels.url()).await;
     client.close().await;
-    assert!(later.mutex("y").try_lock().await.unwrap().is_some());
+    assert!(
+        later
+            .mutex("y")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
     sentinels.set(&[1], name(&old, 0));
     sentinels.are_known().await;
     assert_unconfirmed(&later).await;
@@ -235,7 +270,7 @@ async fn a_name_that_sentinels_report_with_another_run_id_grants_nothing() {
     let server = Server::start().await;
     let sentinels = Sentinels::start(&server, server.port()).await;
     let client = connect_after_grace(&server, &sentinels.url()).await;
-    let held = client.mutex("held").try_lock().await.unwrap().unwrap();
+    let held = client.mutex("held").try_lock().await.unwrap();
     for (other, unknown) in [(&[0, 1][..], &[][..]), (&[0], &[1, 2])] {
         sentinels.set(other, |report| report.run_id = "another".to_owned());
         sentinels.set(unknown, |report| report.run_id.clear());
@@ -245,7 +280,15 @@ async fn a_name_that_sentinels_report_with_another_run_id_grants_nothing() {
     held.release().await.unwrap();
     sentinels.set(&[0], |report| report.run_id.clear());
     sentinels.are_known().await;
-    assert!(client.mutex("x").try_lock().await.unwrap().is_some());
+    assert!(
+        client
+            .mutex("x")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
 }
 
 /// Starts a front for `server` whose `INFO` has no run ID.
@@ -270,16 +313,32 @@ async fn a_server_without_a_run_id_is_identified_by_its_name() {
     let sentinels = Sentinels::start(&server, master.port()).await;
     sentinels.set(&[0, 1, 2], |report| report.run_id.clear());
     let client = connect_after_grace(&server, &sentinels.url()).await;
-    assert!(client.mutex("x").try_lock().await.unwrap().is_some());
+    assert!(
+        client
+            .mutex("x")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
     // Each call waits for two polls, after which the earlier reports no longer count.
     for _ in 0..3 {
         sentinels.set(&[0, 1, 2], |report| report.silence = 10_000);
         sentinels.are_known().await;
     }
-    assert!(client.mutex("z").try_lock().await.unwrap().is_some());
+    assert!(
+        client
+            .mutex("z")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
     sentinels.set(&[0, 1], |report| report.epoch = 1);
     sentinels.are_known().await;
-    in_grace(client.mutex("y").try_lock().await);
+    in_grace(client.mutex("y").try_lock().await.optional());
 }
 
 #[tokio::test]
@@ -329,7 +388,7 @@ async fn the_same_faults_of_sentinels_that_have_worked_are_an_outage() {
         break_ids(&sentinels, id);
         let mutex = client.mutex("x");
         eventually("the client stops", async || {
-            let result = mutex.try_lock_for(Duration::ZERO).await;
+            let result = mutex.try_lock_for(Duration::ZERO).await.optional();
             result.is_err_and(|error| {
                 assert!(error.is_retryable(), "{error}");
                 error.to_string().contains(cause)

@@ -19,7 +19,7 @@ use std::time::Duration;
 use fixture::{
     Fixture, HEARTBEATS, JAVA_WAIT, LOCK, QUEUE, SCORE_TTL, SCORES, TTL, WAITER_TTL, java, ours,
 };
-use leasehold::{Client, Error, Refusal, testing};
+use leasehold::{Client, Error, OptionalExtension, Refusal, testing};
 use leasehold_test::proxy::{Action, Direction, Flow, Point, Trigger};
 use leasehold_test::{
     HANG, LONG, Proxy, Server, WAIT, eventually, spawn, step, waiters_parked, within,
@@ -123,12 +123,24 @@ async fn try_lock_does_not_enqueue() {
     let fixture = Fixture::new().await;
     let guard = fixture.client.fair_mutex(LOCK).lock().await.unwrap();
     for _ in 0..3 {
-        let tried = fixture.client.fair_mutex(LOCK).try_lock().await.unwrap();
+        let tried = fixture
+            .client
+            .fair_mutex(LOCK)
+            .try_lock()
+            .await
+            .optional()
+            .unwrap();
         assert!(tried.is_none());
     }
     assert!(fixture.queue().await.is_empty());
     guard.release().await.unwrap();
-    let next = fixture.client.fair_mutex(LOCK).try_lock().await.unwrap();
+    let next = fixture
+        .client
+        .fair_mutex(LOCK)
+        .try_lock()
+        .await
+        .optional()
+        .unwrap();
     next.expect("the queue is empty").release().await.unwrap();
 }
 
@@ -144,7 +156,7 @@ async fn waiters_acquire_in_order_as_leases_expire() {
         let mutex = mutex.keep_place(leasehold_test::TTL);
         waiters.push(spawn(async move {
             // Times out before the 30 s lease of the first holder would expire.
-            let got = mutex.try_lock_for(HANG).await.unwrap();
+            let got = mutex.try_lock_for(HANG).await.optional().unwrap();
             let _never_released = got.expect("the waiter acquires the lock").forget();
             Instant::now()
         }));

@@ -18,7 +18,7 @@ mod counts;
 use std::time::Duration;
 
 use leasehold::testing::{self, Call};
-use leasehold::{Client, Error, HoldId};
+use leasehold::{Client, Error, HoldId, OptionalExtension};
 use leasehold_test::{HANG, Server, WAIT, spawn, waiters_parked};
 use tokio::time::Instant;
 
@@ -351,7 +351,7 @@ async fn a_flushed_script_is_not_reported_as_busy() {
     let mutex = fixture.client.mutex("foo");
     for _ in 0..3 {
         fixture.server.query::<()>(&["SCRIPT", "FLUSH"]).await;
-        let guard = mutex.try_lock().await.unwrap().unwrap();
+        let guard = mutex.try_lock().await.unwrap();
         fixture.server.query::<()>(&["SCRIPT", "FLUSH"]).await;
         guard.release().await.unwrap();
         fixture.assert_no_keys().await;
@@ -378,7 +378,7 @@ async fn a_lock_without_a_ttl_is_held_with_unknown_remaining_time() {
     assert_eq!(fixture.call(Call::Renew(check)).await.0, "[true]");
     assert_eq!(fixture.server.query::<i64>(&["PTTL", "foo"]).await, -1);
     let before = fixture.server.calls("evalsha").await;
-    assert!(mutex.try_lock_for(WAIT).await.unwrap().is_none());
+    assert!(mutex.try_lock_for(WAIT).await.optional().unwrap().is_none());
     let tries = fixture.server.calls("evalsha").await - before;
     assert!(tries <= 4, "{tries}");
     let waiter = spawn(async move { mutex.lock().await });
@@ -398,7 +398,7 @@ async fn a_key_of_another_type_is_not_reported_as_busy() {
     fixture.server.query::<u64>(&["RPUSH", "foo", "x"]).await;
     assert_eq!(fixture.acquire(A, 1, 30_000).await.0, "Protocol");
     assert_eq!(fixture.release(A, 0, 30_000).await, "Protocol");
-    let taken = fixture.client.mutex("foo").try_lock().await;
+    let taken = fixture.client.mutex("foo").try_lock().await.optional();
     assert!(matches!(taken, Err(Error::Protocol(_))));
     assert_eq!(fixture.server.query::<u64>(&["LLEN", "foo"]).await, 1);
 }

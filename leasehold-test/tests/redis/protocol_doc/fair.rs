@@ -1,5 +1,6 @@
 //! The fair lock.
 
+use leasehold::OptionalExtension;
 use leasehold_test::{eventually, spawn};
 
 use crate::protocol_doc::document::Section;
@@ -108,7 +109,7 @@ async fn check_contention(section: &Section) {
     assert!(again.renew(A, "30000").await);
     let status = mutex.status().await.unwrap();
     assert_eq!(holders(status.as_ref()), [(A, 2)]);
-    assert!(mutex.try_lock().await.unwrap().is_none());
+    assert!(mutex.try_lock().await.optional().unwrap().is_none());
 
     fixture.wait_until_subscribed().await;
     assert!(lock.release(A).await);
@@ -119,7 +120,7 @@ async fn check_contention(section: &Section) {
     guard.release().await.unwrap();
     assert_eq!(messages.next().await, "0");
     assert!(
-        mutex.try_lock().await.unwrap().is_none(),
+        mutex.try_lock().await.optional().unwrap().is_none(),
         "B is first in the queue"
     );
     assert_eq!(lock.acquire(B, "60000").await, None);

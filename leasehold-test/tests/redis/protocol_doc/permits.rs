@@ -1,5 +1,6 @@
 //! Permits with leases.
 
+use leasehold::OptionalExtension;
 use leasehold_test::spawn;
 
 use crate::protocol_doc::document::Section;
@@ -76,8 +77,8 @@ async fn check_contention(section: &Section) {
         );
     }
     assert_eq!(ours.available_permits().await.unwrap(), 1);
-    let permit = ours.try_acquire().await.unwrap().unwrap();
-    assert!(ours.try_acquire().await.unwrap().is_none());
+    let permit = ours.try_acquire().await.unwrap();
+    assert!(ours.try_acquire().await.optional().unwrap().is_none());
     assert_near(20_000, pool.acquire(two, "30000").await.unwrap());
     let (other, mut messages) = (
         ours.clone(),

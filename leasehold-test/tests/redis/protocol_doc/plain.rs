@@ -1,6 +1,6 @@
 //! The plain format.
 
-use leasehold::Wire;
+use leasehold::{OptionalExtension, Wire};
 use leasehold_test::{spawn, within};
 
 use crate::protocol_doc::document::Section;
@@ -31,7 +31,7 @@ pub(crate) async fn run(section: &Section) {
     let fixture = Fixture::new().await;
     let (mutex, foreign) = (fixture.ours.mutex("m").wire(Wire::Plain), &fixture.foreign);
     assert!(acquire(foreign, "m", A).await);
-    assert!(mutex.try_lock().await.unwrap().is_none());
+    assert!(mutex.try_lock().await.optional().unwrap().is_none());
     assert!(!release(section, foreign, "m", B).await);
     assert_eq!(
         holders(mutex.status().await.unwrap().as_ref()),

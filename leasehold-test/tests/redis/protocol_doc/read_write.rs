@@ -1,6 +1,6 @@
 //! The read-write lock.
 
-use leasehold::Client;
+use leasehold::{Client, OptionalExtension};
 use leasehold_test::spawn;
 
 use crate::protocol_doc::document::Section;
@@ -102,7 +102,15 @@ async fn check_shared_reads(section: &Section) {
     }
     assert_near(60_000, lock.write(B).await.unwrap());
     let writer = Client::connect(&fixture.server.url()).await.unwrap();
-    assert!(writer.rw_lock("m").try_write().await.unwrap().is_none());
+    assert!(
+        writer
+            .rw_lock("m")
+            .try_write()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     let ours = fixture.ours.rw_lock("m");
     let waiter = spawn(async move { ours.write().await.unwrap() });
     fixture.wait_until_subscribed().await;
@@ -127,8 +135,8 @@ async fn check_exclusive_writes(section: &Section) {
     assert_eq!(again.release(&writes, "1").await, 0);
     assert!(again.renew(&writes, "90000").await);
     assert_near(90_000, lock.write(B).await.unwrap());
-    assert!(ours.try_write().await.unwrap().is_none());
-    assert!(ours.try_read().await.unwrap().is_none());
+    assert!(ours.try_write().await.optional().unwrap().is_none());
+    assert!(ours.try_read().await.optional().unwrap().is_none());
     let reader = ours.clone();
     let waiter = spawn(async move { reader.read().await.unwrap() });
     fixture.wait_until_subscribed().await;

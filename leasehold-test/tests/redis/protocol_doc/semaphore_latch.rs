@@ -1,5 +1,6 @@
 //! The semaphore and the latch.
 
+use leasehold::OptionalExtension;
 use leasehold_test::spawn;
 
 use crate::protocol_doc::document::Section;
@@ -41,9 +42,9 @@ pub(crate) async fn run_semaphore(section: &Section) {
     assert!(ours.try_set_permits(2).await.unwrap());
     assert!(acquire(foreign, "s", "1").await);
     assert_eq!(ours.available_permits().await.unwrap(), 1);
-    assert!(ours.try_acquire().await.unwrap());
+    assert!(ours.try_acquire().await.optional().unwrap().is_some());
     assert!(!acquire(foreign, "s", "1").await);
-    assert!(!ours.try_acquire().await.unwrap());
+    assert!(ours.try_acquire().await.optional().unwrap().is_none());
     let other = ours.clone();
     let waiter = spawn(async move { other.acquire().await.unwrap() });
     fixture.wait_until_subscribed().await;

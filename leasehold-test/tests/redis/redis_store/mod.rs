@@ -8,7 +8,7 @@ mod scan;
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Client, Error, LeaseState};
+use leasehold::{Client, Error, LeaseState, OptionalExtension};
 use leasehold_test::proxy::{Action, Point, Proxy, Trigger};
 use leasehold_test::tolerant::raw_connection;
 use leasehold_test::{HANG, LONG, Server, eventually, spawn, step, waiters_parked};
@@ -192,7 +192,7 @@ async fn a_script_flush_between_any_two_commands_is_harmless() {
         let _: () = raw.query("SCRIPT FLUSH").await;
         let guard = mutex.lock().await.unwrap();
         let _: () = raw.query("SCRIPT FLUSH").await;
-        assert!(mutex.try_lock().await.unwrap().is_none());
+        assert!(mutex.try_lock().await.optional().unwrap().is_none());
         let _: () = raw.query("SCRIPT FLUSH").await;
         guard.release().await.unwrap();
     }
@@ -297,7 +297,12 @@ async fn a_call_to_a_paused_server_times_out_and_leaks_no_lock() {
     let mut raw = raw(&server).await;
     server.pause();
     let begun = Instant::now();
-    let error = client.mutex("frozen").try_lock().await.unwrap_err();
+    let error = client
+        .mutex("frozen")
+        .try_lock()
+        .await
+        .optional()
+        .unwrap_err();
     let took = begun.elapsed();
     server.resume();
     assert!(took < HANG, "{took:?}");
@@ -313,7 +318,15 @@ async fn a_call_to_a_paused_server_times_out_and_leaks_no_lock() {
         !counts_subcommands || commands.contains("cmdstat_client|kill"),
         "{commands}"
     );
-    assert!(client.mutex("frozen").try_lock().await.unwrap().is_some());
+    assert!(
+        client
+            .mutex("frozen")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
 }
 
 #[tokio::test]

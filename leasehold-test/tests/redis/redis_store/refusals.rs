@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Client, Error, LeaseState, Refusal};
+use leasehold::{Client, Error, LeaseState, OptionalExtension, Refusal};
 use leasehold_test::{HANG, Port, Server, WAIT, eventually};
 use tokio::time::{Instant, timeout};
 
@@ -45,7 +45,7 @@ async fn a_changed_password_fails_calls_immediately_after_a_reconnect() {
     assert_redacted(&error);
     let _: () = raw.query("CONFIG SET requirepass hunter2").await;
     eventually("the client authenticates again", async || {
-        let lock = client.mutex("x").try_lock().await;
+        let lock = client.mutex("x").try_lock().await.optional();
         lock.is_ok_and(|guard| guard.is_some())
     })
     .await;
@@ -254,7 +254,7 @@ async fn locks_are_rejected_and_releases_succeed_when_out_of_memory() {
     let _: () = raw.query("CONFIG SET maxmemory 1").await;
     for result in [
         client.mutex("after").lock().await.map(drop),
-        client.mutex("after").try_lock().await.map(drop),
+        client.mutex("after").try_lock().await.optional().map(drop),
     ] {
         let full = matches!(result, Err(Error::Refused(Refusal::OutOfMemory(_))));
         assert!(full, "{result:?}");

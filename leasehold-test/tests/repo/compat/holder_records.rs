@@ -19,7 +19,7 @@ async fn assert_readable(client: Client) {
     for name in ["once", "twice", "{tag}:once", "{tag}:twice"] {
         // An orderly release deletes the record.
         for was_abandoned in [true, false] {
-            let guard = client.value_mutex(name).try_lock().await.unwrap().unwrap();
+            let guard = client.value_mutex(name).try_lock().await.unwrap();
             assert_eq!(guard.was_abandoned(), was_abandoned, "{name}");
             guard.release().await.unwrap();
         }

@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::time::{Duration, UNIX_EPOCH};
 
-use leasehold::JobOutcome;
+use leasehold::{JobOutcome, OptionalExtension};
 use leasehold_test::{eventually, step};
 use serde_json::json;
 
@@ -55,7 +55,7 @@ async fn a_stored_claim_skips_its_period_but_not_a_later_one() {
 async fn a_new_claim_has_the_released_format() {
     let store = Store::empty();
     let job = store.connect().await.job("claimed", CENTURY);
-    let (_run, guard) = job.try_start().await.unwrap().unwrap();
+    let (_run, guard) = job.try_start().await.unwrap();
     let keys = store.keys("claimed-a822c283");
     let claim = json!({ "value": { "text": "3153600000000" } });
     assert_eq!(keys["{claimed}:leasehold_job"], claim);
@@ -73,10 +73,17 @@ async fn a_stored_leader_is_reported_and_excludes_a_candidate_while_its_process_
     assert_eq!(old.value, LEADER_VALUE);
     assert_eq!(old.term.get(), LEADER_TERM);
     assert_eq!(old.hold.as_str(), LEADER_HOLD);
-    assert!(election.try_campaign("new").await.unwrap().is_none());
+    assert!(
+        election
+            .try_campaign("new")
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
 
     hold_file.unlock().unwrap();
-    let new = election.try_campaign("new").await.unwrap().unwrap();
+    let new = election.try_campaign("new").await.unwrap();
     assert!(new.term() > old.term);
     assert_eq!(election.leader().await.unwrap().unwrap().value, "new");
 }
@@ -109,10 +116,10 @@ async fn a_new_leader_has_the_released_format() {
 async fn a_stored_intent_blocks_readers_until_a_writer_has_had_the_lock() {
     let store = FIXTURE.in_same_boot();
     let lock = store.connect().await.rw_lock("intent").prefer_writers();
-    assert!(lock.try_read().await.unwrap().is_none());
+    assert!(lock.try_read().await.optional().unwrap().is_none());
     let writer = step("the write lock", lock.write()).await.unwrap();
     writer.release().await.unwrap();
-    assert!(lock.try_read().await.unwrap().is_some());
+    assert!(lock.try_read().await.optional().unwrap().is_some());
 }
 
 #[tokio::test]
@@ -141,14 +148,14 @@ async fn a_new_intent_has_the_released_format() {
 async fn a_stored_minimum_hold_keeps_the_lock_busy() {
     let store = FIXTURE.in_same_boot();
     let mutex = store.connect().await.mutex("min-hold");
-    assert!(mutex.try_lock().await.unwrap().is_none());
+    assert!(mutex.try_lock().await.optional().unwrap().is_none());
 }
 
 #[tokio::test]
 async fn a_new_token_is_above_the_stored_token_floor() {
     for store in [FIXTURE.in_same_boot(), FIXTURE.after_reboot()] {
         let mutex = store.connect().await.mutex("{floor}:1").fenced();
-        let guard = mutex.try_lock().await.unwrap().unwrap();
+        let guard = mutex.try_lock().await.unwrap();
         assert!(guard.token().unwrap().get() > TOKEN_FLOOR);
     }
 }
@@ -159,8 +166,24 @@ async fn a_reboot_ends_a_stored_leader_intent_and_minimum_hold_but_terms_keep_ri
     let client = store.connect().await;
     let election = client.election("election");
     assert_eq!(election.leader().await.unwrap(), None);
-    let guard = election.try_campaign("new").await.unwrap().unwrap();
+    let guard = election.try_campaign("new").await.unwrap();
     assert!(guard.term().get() > LEADER_TERM);
-    assert!(client.rw_lock("intent").try_read().await.unwrap().is_some());
-    assert!(client.mutex("min-hold").try_lock().await.unwrap().is_some());
+    assert!(
+        client
+            .rw_lock("intent")
+            .try_read()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
+    assert!(
+        client
+            .mutex("min-hold")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_some()
+    );
 }

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::time::Duration;
 
-use leasehold::{LockKind, Wire};
+use leasehold::{LockKind, OptionalExtension, Wire};
 
 use super::fixture::Fixture;
 
@@ -58,12 +58,21 @@ async fn stored_holds_keep_their_kind_holders_and_lease() {
 async fn stored_holds_exclude_new_clients() {
     let store = FIXTURE.in_same_boot();
     let client = store.connect().await;
-    assert!(client.mutex("mutex").try_lock().await.unwrap().is_none());
+    assert!(
+        client
+            .mutex("mutex")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     assert!(
         client
             .fair_mutex("fair")
             .try_lock()
             .await
+            .optional()
             .unwrap()
             .is_none()
     );
@@ -73,21 +82,23 @@ async fn stored_holds_exclude_new_clients() {
             .wire(Wire::Plain)
             .try_lock()
             .await
+            .optional()
             .unwrap()
             .is_none()
     );
-    assert!(client.rw_lock("writer").try_read().await.unwrap().is_none());
+    assert!(
+        client
+            .rw_lock("writer")
+            .try_read()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     // Releasing a read hold checks the stored leases of the other readers.
     let readers = client.rw_lock("readers");
-    readers
-        .try_read()
-        .await
-        .unwrap()
-        .unwrap()
-        .release()
-        .await
-        .unwrap();
-    assert!(readers.try_write().await.unwrap().is_none());
+    readers.try_read().await.unwrap().release().await.unwrap();
+    assert!(readers.try_write().await.optional().unwrap().is_none());
     assert_eq!(
         client
             .permit_semaphore("permits")
@@ -113,9 +124,9 @@ async fn a_stored_hold_file_keeps_the_lock_while_a_process_has_it_locked() {
     let hold_file = File::open(store.path().join("holds").join(INHERITED_HOLD)).unwrap();
     hold_file.lock().unwrap();
     let mutex = store.connect().await.mutex("inherited");
-    assert!(mutex.try_lock().await.unwrap().is_none());
+    assert!(mutex.try_lock().await.optional().unwrap().is_none());
     hold_file.unlock().unwrap();
-    assert!(mutex.try_lock().await.unwrap().is_some());
+    assert!(mutex.try_lock().await.optional().unwrap().is_some());
 }
 
 #[tokio::test]

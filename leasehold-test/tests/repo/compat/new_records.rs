@@ -199,7 +199,7 @@ async fn a_new_run_record_has_the_released_format() {
             let job = client.job(name, CENTURY).attempts(4);
             let mut previous = None;
             for (attempt, (outcome, ended)) in (1..).zip(outcomes()) {
-                let (run, guard) = job.try_start().await.unwrap().unwrap();
+                let (run, guard) = job.try_start().await.unwrap();
                 let started = run.started().duration_since(UNIX_EPOCH).unwrap();
                 let mut released = json!({
                     "period_start": 0, "period_end": 3_153_600_000_000_u64, "attempt": attempt,
@@ -265,7 +265,7 @@ async fn an_interrupted_run_of_a_calendar_job_has_the_released_format() {
     for store in RawStore::both().await {
         let calendar = Calendar::days(36_500, "America/Phoenix").unwrap();
         let job = store.connect().await.calendar_job("value", calendar);
-        let (run, guard) = job.try_start().await.unwrap().unwrap();
+        let (run, guard) = job.try_start().await.unwrap();
         run.finish(RunOutcome::Interrupted).await.unwrap();
         let released = json!({
             "outcome": "failed", "interrupted": true,

@@ -3,7 +3,7 @@
 //!
 //! For `local`, `failed`, `expires` and `ttls`, these tests show only that the record stays usable.
 
-use leasehold::{Calendar, Client, RunOutcome};
+use leasehold::{Calendar, Client, OptionalExtension, RunOutcome};
 use leasehold_test::{Server, long_timeouts};
 
 use super::fixture::Fixture;
@@ -26,7 +26,7 @@ async fn assert_run_is_resumed(client: &Client) {
     let job = client.calendar_job("interrupted", calendar);
     let last = job.status().await.unwrap().last_run.unwrap();
     assert_eq!(last.outcome, Some(RunOutcome::Interrupted));
-    let (run, _guard) = job.try_start().await.unwrap().unwrap();
+    let (run, _guard) = job.try_start().await.unwrap();
     assert_eq!((run.period(), run.attempt()), (last.period, 1));
 }
 
@@ -42,7 +42,10 @@ async fn assert_expiring_records_are_readable(client: &Client) {
 
     for name in ["plain", "{braced}"] {
         let semaphore = client.permit_semaphore(name);
-        assert!(semaphore.try_acquire().await.unwrap().is_none(), "{name}");
+        assert!(
+            semaphore.try_acquire().await.optional().unwrap().is_none(),
+            "{name}"
+        );
         let holder = client
             .status(name)
             .await

@@ -62,7 +62,7 @@ async fn a_roster_of_format_1_keeps_its_era_and_unknown_state_and_is_not_listed_
         .await
         .unwrap();
     assert!(client.list("*").await.unwrap().is_empty());
-    let _guard = client.mutex("x").try_lock().await.unwrap().unwrap();
+    let _guard = client.mutex("x").try_lock().await.unwrap();
     let fields = fields(&server).await;
     assert_eq!(fields["open"], era);
     assert!(fields["state"].contains(" later=7 "), "{fields:?}");

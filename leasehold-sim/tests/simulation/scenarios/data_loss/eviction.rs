@@ -1,7 +1,7 @@
 //! Servers that evict keys.
 
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, Wire};
+use leasehold_sim::{Client, OptionalExtension, Wire};
 
 use super::{USUAL_PAUSE, connect, is_busy, lock, time_to_lock};
 use crate::scenarios::support::{App, millis, secs};
@@ -74,11 +74,11 @@ fn a_tentative_grant_does_not_count_if_it_is_evicted_too() {
             sleep(millis(500)).await;
             server.evict_all().await;
             let mutex = other.client.mutex("lock:x");
-            mutex.try_lock().await.unwrap()
+            mutex.try_lock().await.optional().unwrap()
         };
         let mutex = one.client.mutex("lock:x");
         let (first, second) = tokio::join!(mutex.try_lock(), second);
-        assert!(first.unwrap().is_none() && second.is_some());
+        assert!(first.optional().unwrap().is_none() && second.is_some());
 
         // Without a rival, the key that replaces an evicted one is tentative again.
         server.evict_all().await;
@@ -113,14 +113,14 @@ fn short_calls_and_short_leases_succeed_during_constant_eviction() {
                 mutex.fixed_lease(millis(300)),
             ] {
                 let started = now();
-                let guard = mutex.try_lock_for(millis(10)).await.unwrap().unwrap();
+                let guard = mutex.try_lock_for(millis(10)).await.unwrap();
                 let elapsed = now() - started;
                 assert!((secs(1)..USUAL_PAUSE).contains(&elapsed), "{elapsed:?}");
                 assert!(guard.lease().remaining() > millis(250));
                 guard.release().await.unwrap();
             }
             let multi = app.client.multi_lock(["lock:a", "lock:b"]);
-            assert!(multi.try_lock().await.unwrap().is_some());
+            assert!(multi.try_lock().await.optional().unwrap().is_some());
         };
         tokio::select! {
             () = evict => {}
@@ -252,7 +252,7 @@ fn an_eviction_of_the_held_permits_alone_keeps_the_total() {
         };
         // The second eviction takes a grant that is still tentative.
         let (tentative, ()) = tokio::join!(second.acquire(), meanwhile);
-        assert!(first.try_acquire().await.unwrap().is_none());
+        assert!(first.try_acquire().await.optional().unwrap().is_none());
         held.release().await.unwrap();
         tentative.unwrap().release().await.unwrap();
         assert_eq!(first.available_permits().await.unwrap(), 2);

@@ -1,7 +1,7 @@
 //! Every kind of hold is restored.
 
 use leasehold_sim::sim::time::sleep;
-use leasehold_sim::{Client, Error, Wire};
+use leasehold_sim::{Client, Error, OptionalExtension, Wire};
 
 use super::{Loss, USUAL_PAUSE, connect};
 use crate::scenarios::support::{millis, secs};
@@ -108,7 +108,7 @@ fn readers_writers_and_upgrades_are_restored() {
         ];
         let writer = holder.rw_lock("lock:write").write().await.unwrap();
         let reader = holder.rw_lock("lock:both").read().await.unwrap();
-        let upgraded = reader.try_upgrade().await.unwrap().unwrap();
+        let upgraded = reader.try_upgrade().await.unwrap();
         fault.inject().await;
 
         assert!(
@@ -116,11 +116,20 @@ fn readers_writers_and_upgrades_are_restored() {
                 .rw_lock("lock:read")
                 .try_write()
                 .await
+                .optional()
                 .unwrap()
                 .is_none()
         );
         for name in ["lock:write", "lock:both"] {
-            assert!(rival.rw_lock(name).try_read().await.unwrap().is_none());
+            assert!(
+                rival
+                    .rw_lock(name)
+                    .try_read()
+                    .await
+                    .optional()
+                    .unwrap()
+                    .is_none()
+            );
         }
         writer.release().await.unwrap();
         upgraded.release().await.unwrap();
@@ -129,6 +138,7 @@ fn readers_writers_and_upgrades_are_restored() {
                 .rw_lock("lock:both")
                 .try_write()
                 .await
+                .optional()
                 .unwrap()
                 .is_none()
         );

@@ -9,7 +9,7 @@ mod restoring;
 use std::time::Duration;
 
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, MutexGuard};
+use leasehold_sim::{Client, MutexGuard, OptionalExtension};
 
 use super::support::{App, millis, secs};
 use crate::world::server::Server;
@@ -54,7 +54,13 @@ async fn lock(app: &App, name: &str) -> MutexGuard {
 }
 
 async fn is_busy(app: &App, name: &str) -> bool {
-    app.client.mutex(name).try_lock().await.unwrap().is_none()
+    app.client
+        .mutex(name)
+        .try_lock()
+        .await
+        .optional()
+        .unwrap()
+        .is_none()
 }
 
 /// Returns how long it takes to acquire a lock that nobody else uses.

@@ -1,7 +1,7 @@
 //! For how long new locks pause.
 
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, Error, UnavailableKind};
+use leasehold_sim::{Client, Error, OptionalExtension, UnavailableKind};
 
 use super::{Loss, USUAL_PAUSE, connect, is_busy, lock, restart, time_to_lock};
 use crate::scenarios::support::{App, millis, secs};
@@ -18,7 +18,7 @@ fn the_first_calls_outlast_the_pause_of_a_fresh_server() {
         let (app, started) = (connect(server).await, now());
         let (one, other) = (app.client.mutex("lock:x"), app.client.mutex("lock:y"));
         let (one, other) = tokio::join!(one.try_lock(), other.try_lock_for(millis(50)));
-        assert!(one.unwrap().is_some() && other.unwrap().is_some());
+        assert!(one.optional().unwrap().is_some() && other.optional().unwrap().is_some());
         assert!((secs(2)..USUAL_PAUSE).contains(&(now() - started)));
         sleep(secs(60)).await;
         assert!(time_to_lock(&connect(server).await).await < millis(10));
@@ -92,7 +92,13 @@ fn a_restart_waits_for_a_known_client_until_it_returns_or_its_lease_has_ended() 
             let silence = late.impair(Effect::Silence);
             restart(server, millis(300)).await;
 
-            let error = rival.client.mutex("lock:z").try_lock().await.unwrap_err();
+            let error = rival
+                .client
+                .mutex("lock:z")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap_err();
             assert!(
                 matches!(
                     error,

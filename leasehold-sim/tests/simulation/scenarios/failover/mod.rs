@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, ClientBuilder, MutexGuard};
+use leasehold_sim::{Client, ClientBuilder, MutexGuard, OptionalExtension};
 
 use super::support::{App, secs};
 use crate::world::deployment::{Deployment, Topology};
@@ -134,7 +134,13 @@ async fn lock(app: &App, name: &str) -> MutexGuard {
 }
 
 async fn is_busy(app: &App, name: &str) -> bool {
-    app.client.mutex(name).try_lock().await.unwrap().is_none()
+    app.client
+        .mutex(name)
+        .try_lock()
+        .await
+        .optional()
+        .unwrap()
+        .is_none()
 }
 
 /// Returns how long it takes to acquire a lock that nobody else uses.

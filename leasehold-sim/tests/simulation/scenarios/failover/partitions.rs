@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use leasehold_sim::Client;
 use leasehold_sim::Wire;
 use leasehold_sim::sim::dns::{self, Behavior};
 use leasehold_sim::sim::time::{now, sleep};
+use leasehold_sim::{Client, OptionalExtension};
 
 use super::{
     LOCK, LONG_PAUSE, Shard, USUAL_PAUSE, activate, assert_at_most, is_busy, lock, on_topologies,
@@ -48,6 +48,7 @@ async fn assert_old_master_admits_no_client(topology: Topology, resets_links: bo
         .mutex(LOCK)
         .try_lock_for(secs(20))
         .await
+        .optional()
         .unwrap_err();
     assert!(error.is_retryable(), "{error}");
     if topology == Topology::Sentinel {
@@ -89,7 +90,7 @@ fn no_phase_of_the_polls_admits_a_client_in_a_partition() {
         }
         let try_lock = async |app: &App| {
             let mutex = app.client.mutex(&format!("{LOCK}:{}", app.host));
-            mutex.try_lock().await.unwrap_err()
+            mutex.try_lock().await.optional().unwrap_err()
         };
         futures_util::future::join_all(apps.iter().map(try_lock)).await;
     });
@@ -110,7 +111,7 @@ async fn assert_cluster_master_admits_no_client(resets_links: bool) {
         sleep(millis(500)).await;
     }
     let mutex = inside.client.mutex(LOCK);
-    let error = mutex.try_lock_for(secs(25)).await.unwrap_err();
+    let error = mutex.try_lock_for(secs(25)).await.optional().unwrap_err();
     assert!(error.is_retryable(), "{error}");
 }
 
@@ -244,7 +245,10 @@ fn a_client_that_was_stopped_through_a_failover_gets_no_lock_from_the_old_master
         let () = shard.master.query(&["SCRIPT", "FLUSH"]).await;
         let _distance = stopped.impair(Effect::Delay(secs(1) / 10));
         drop(stop);
-        assert!(!matches!(mutex(LOCK).try_lock().await, Ok(Some(_))));
+        assert!(!matches!(
+            mutex(LOCK).try_lock().await.optional(),
+            Ok(Some(_))
+        ));
         guard.release().await.unwrap();
     });
 }

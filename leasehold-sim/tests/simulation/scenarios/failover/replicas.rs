@@ -35,7 +35,7 @@ async fn assert_locks_work(shard: &Shard, active: &App, seconds: u64, may_bar: b
                 assert_at_most(time_to_lock(&app).await, secs(25));
             } else {
                 let mutex = app.client.mutex(FREE_LOCK);
-                let guard = mutex.try_lock_for(millis(1)).await.unwrap().unwrap();
+                let guard = mutex.try_lock_for(millis(1)).await.unwrap();
                 assert_at_most(now() - started, USUAL_PAUSE);
                 guard.release().await.unwrap();
             }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Error, RwLock};
+use leasehold_sim::{Error, OptionalExtension, RwLock};
 
 use super::{builder, connect, era_start};
 use crate::scenarios::support::{App, millis, secs};
@@ -41,10 +41,10 @@ fn a_read_is_not_granted_if_its_write_lease_expires_in_flight() {
         restart(server).await;
         sleep(GRACE_SLACK).await;
         let _slow = app.impair(Effect::Delay(millis(600)));
-        let reader = lock.try_read().await.unwrap().unwrap();
+        let reader = lock.try_read().await.unwrap();
         reader.release().await.unwrap();
         sleep(writer.lease().remaining() - millis(400)).await;
-        let error = lock.try_read().await.unwrap_err();
+        let error = lock.try_read().await.optional().unwrap_err();
         assert!(error.grace_remaining().is_some(), "{error}");
         sleep(secs(1)).await;
         assert!(!server.has_key("*rwlock_timeout*").await);
@@ -58,7 +58,12 @@ fn a_downgrade_fails_if_its_write_hold_was_lost_with_the_data() {
         let app = connect(builder(LEASE).key_tracking(false), &server.url()).await;
         let writer = rw_lock(&app, "lock:x").write().await.unwrap();
         let () = server.query(&["FLUSHALL"]).await;
-        app.client.mutex("lock:y").try_lock().await.unwrap_err();
+        app.client
+            .mutex("lock:y")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap_err();
         sleep(GRACE_SLACK + secs(1)).await;
         // The holder has restored the key once, and does not know of this loss yet.
         assert_eq!(server.query::<u8>(&["DEL", "lock:x"]).await, 1);
@@ -88,7 +93,11 @@ fn a_valid_writer_can_downgrade_after_the_first_two_seconds() {
             assert!(now() < returned_at + millis(10));
             assert!(reader.lease().is_held());
             // No other reader may join before the end of the grace.
-            let error = rw_lock(&app, reader.name()).try_read().await.unwrap_err();
+            let error = rw_lock(&app, reader.name())
+                .try_read()
+                .await
+                .optional()
+                .unwrap_err();
             assert!(error.grace_remaining().is_some(), "{error}");
         }
     });

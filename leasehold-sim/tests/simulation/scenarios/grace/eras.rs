@@ -1,5 +1,6 @@
 //! When eras start, and which of them pause a client.
 
+use leasehold_sim::OptionalExtension;
 use leasehold_sim::sim::time::{now, sleep};
 
 use super::{builder, connect, delete_marker, era_start, shard_of_lock};
@@ -46,7 +47,12 @@ fn new_markers_of_a_cluster_node_stop_new_holds_but_no_renewal() {
         let markers: Vec<String> = master.query(&["KEYS", "leasehold:era*"]).await;
         for _ in 0..10 {
             let () = master.query(&["DEL", &markers[0]]).await;
-            let free = app.client.mutex("{lock:x}:free").try_lock().await;
+            let free = app
+                .client
+                .mutex("{lock:x}:free")
+                .try_lock()
+                .await
+                .optional();
             assert!(free.unwrap_err().grace_remaining().is_some());
             sleep(millis(1500)).await;
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_sim::sim::time::{now, sleep, timeout};
 use leasehold_sim::testing::deadline;
-use leasehold_sim::{ClientBuilder, Error, Loss};
+use leasehold_sim::{ClientBuilder, Error, Loss, OptionalExtension};
 
 use super::{builder, connect};
 use crate::scenarios::support::{App, count_lost, eventually, millis, secs};
@@ -33,7 +33,13 @@ fn impair_links(app: &App, servers: &[Server], effect: Effect) -> Vec<Impairment
 async fn assert_grants(app: &App) {
     let end = now() + TTL + secs(3);
     while now() < end {
-        let guard = app.client.mutex("lock:x").try_lock().await.unwrap();
+        let guard = app
+            .client
+            .mutex("lock:x")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap();
         guard.unwrap().release().await.unwrap();
         sleep(millis(370)).await;
     }
@@ -90,7 +96,7 @@ async fn assert_stops(app: &App, lost: &[Server], absence: Duration) {
     let mutex = app.client.mutex("lock:x").outage(secs(1));
     let errors = [
         lease.renewal_error().unwrap(),
-        mutex.try_lock().await.unwrap_err(),
+        mutex.try_lock().await.optional().unwrap_err(),
         mutex.lock().await.unwrap_err(),
     ];
     for error in errors {
@@ -102,7 +108,12 @@ async fn assert_stops(app: &App, lost: &[Server], absence: Duration) {
 }
 
 async fn assert_recovers(app: &App) {
-    let is_granted = async || matches!(app.client.mutex("lock:x").try_lock().await, Ok(Some(_)));
+    let is_granted = async || {
+        matches!(
+            app.client.mutex("lock:x").try_lock().await.optional(),
+            Ok(Some(_))
+        )
+    };
     let returned_at = now();
     eventually(secs(2), "a lock is granted", is_granted).await;
     assert!(now() - returned_at < secs(2));
@@ -150,7 +161,7 @@ fn the_replies_of_a_cut_off_master_stop_counting_within_two_seconds() {
         let last_renewal = now() + GRACE_SLACK;
         sleep(GRACE_SLACK).await;
         while now() < last_renewal + TTL {
-            let result = app.client.mutex("lock:x").try_lock().await;
+            let result = app.client.mutex("lock:x").try_lock().await.optional();
             assert_blames_sentinels(&result.unwrap_err());
             assert!(deadline(&guard.lease()) < last_renewal + TTL);
             sleep(millis(100)).await;
@@ -179,7 +190,7 @@ fn a_reply_that_a_paused_client_reads_after_a_failover_does_not_count() {
                 let (acquired, extended) =
                     tokio::join!(new.try_lock_for(patience), held.extend(lease));
                 (
-                    acquired.map(|guard| guard.is_some()),
+                    acquired.optional().map(|guard| guard.is_some()),
                     extended,
                     deadline(&held.lease()),
                 )
@@ -219,7 +230,13 @@ fn sentinels_that_restart_and_cannot_reach_the_master_confirm_no_process() {
             sentinel.launch(&["--sentinel"]);
         }
         sleep(GRACE_SLACK * 3).await;
-        let error = app.client.mutex("lock:x").try_lock().await.unwrap_err();
+        let error = app
+            .client
+            .mutex("lock:x")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap_err();
         assert_blames_sentinels(&error);
         assert!(error.to_string().contains("to read its run ID"), "{error}");
     });

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_sim::sim::dns;
 use leasehold_sim::sim::time::{now, sleep, timeout};
-use leasehold_sim::{Client, ClientBuilder, Error};
+use leasehold_sim::{Client, ClientBuilder, Error, OptionalExtension};
 
 use super::{builder, connect};
 use crate::scenarios::support::{App, count_lost, millis, secs};
@@ -85,7 +85,12 @@ fn a_client_without_the_grace_follows_an_address_but_not_a_host_list() {
             let (servers, url, [_, new, _]) = start(topology).await;
             let app = App::connect(Client::builder().replicas(1), &url).await;
             servers.promote(new).await;
-            let result = app.client.mutex("x").try_lock_for(secs(10)).await;
+            let result = app
+                .client
+                .mutex("x")
+                .try_lock_for(secs(10))
+                .await
+                .optional();
             let follows = topology == Topology::MovingAddress;
             assert_eq!(result.is_ok(), follows, "{result:?}");
             assert_eq!(new.has_key("x").await, follows);
@@ -123,7 +128,7 @@ fn replicas_that_restart_or_lag_move_no_client() {
             let (connection, mutex) = (app.connection(0), app.client.mutex("x"));
             let work = app.host.spawn(async move {
                 loop {
-                    drop(mutex.try_lock().await);
+                    drop(mutex.try_lock().await.optional());
                     sleep(millis(50)).await;
                 }
             });
@@ -161,7 +166,7 @@ async fn assert_locks_take_only_the_lag(app: &App, lag: Duration) {
     for pause in [0, 0, 1000, 2000, 2500] {
         sleep(millis(pause)).await;
         let started = now();
-        let guard = app.client.mutex("x").try_lock().await;
+        let guard = app.client.mutex("x").try_lock().await.optional();
         let elapsed = now() - started;
         assert!(elapsed < lag + slack, "{lag:?}, {pause}: {elapsed:?}");
         guard.unwrap().unwrap().release().await.unwrap();
@@ -182,7 +187,15 @@ fn a_search_does_not_restart_the_wait_with_default_settings() {
         };
         let _lag = wire::impair(Scope::BetweenServers, Effect::Delay(millis(lag)));
         for name in ["a", "b", "c", "d"] {
-            assert!(app.client.mutex(name).try_lock().await.unwrap().is_some());
+            assert!(
+                app.client
+                    .mutex(name)
+                    .try_lock()
+                    .await
+                    .optional()
+                    .unwrap()
+                    .is_some()
+            );
         }
     });
 }
@@ -255,7 +268,7 @@ fn a_master_that_starts_to_refuse_writes_is_not_its_own_successor() {
             let work = is_busy.then(|| {
                 app.host.spawn(async move {
                     loop {
-                        drop(mutex.try_lock().await);
+                        drop(mutex.try_lock().await.optional());
                         sleep(millis(50)).await;
                     }
                 })
@@ -367,7 +380,12 @@ fn no_client_returns_to_a_replaced_master_that_a_replica_follows_again() {
             other.kill();
             servers.rejoin(other, old);
             wire::route(FLOATING_PORT, old.port);
-            let result = rival.client.mutex("x").try_lock_for(TTL * 2).await;
+            let result = rival
+                .client
+                .mutex("x")
+                .try_lock_for(TTL * 2)
+                .await
+                .optional();
             assert!(!matches!(result, Ok(Some(_))));
             assert!(old.info("replication", "slave0").await.contains("online"));
             assert_eq!(server_of(&rival), new.port);
@@ -389,7 +407,14 @@ fn a_client_without_the_grace_does_not_return_to_a_replaced_master_either() {
         other.kill();
         servers.rejoin(other, old);
         wire::route(FLOATING_PORT, old.port);
-        assert!(app.client.mutex("x").try_lock_for(TTL * 2).await.is_err());
+        assert!(
+            app.client
+                .mutex("x")
+                .try_lock_for(TTL * 2)
+                .await
+                .optional()
+                .is_err()
+        );
         assert!(old.info("replication", "slave0").await.contains("online"));
         assert_eq!(server_of(&app), new.port);
     });
@@ -494,7 +519,7 @@ fn a_busy_holder_follows_in_time_although_its_requests_block_the_old_master() {
             let mutex = app.client.mutex("x");
             let work = app.host.spawn(async move {
                 loop {
-                    drop(mutex.try_lock().await);
+                    drop(mutex.try_lock().await.optional());
                     sleep(millis(10)).await;
                 }
             });
@@ -524,7 +549,7 @@ fn a_client_leaves_a_replica_that_has_restarted_as_a_master() {
             assert_eq!(server_of(&app), stray.port);
             drop(slow);
             wire::route(FLOATING_PORT, master.port);
-            let guard = app.client.mutex("x").try_lock_for(secs(5)).await;
+            let guard = app.client.mutex("x").try_lock_for(secs(5)).await.optional();
             assert!(guard.unwrap().is_some() && server_of(&app) == master.port);
         }
     });

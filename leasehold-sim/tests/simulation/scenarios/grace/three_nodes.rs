@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold_sim::ClientBuilder;
 use leasehold_sim::sim::time::{START, now, sleep};
+use leasehold_sim::{ClientBuilder, OptionalExtension};
 
 use super::{builder, connect, era_start, shard_of_lock};
 use crate::scenarios::support::{App, count_lost, eventually, millis, secs};
@@ -106,7 +106,13 @@ fn an_idle_client_starts_the_grace_once_a_replica_is_online() {
         old.kill();
         servers.promote_alone(new).await;
         let before = marker::eras(new).await;
-        let error = app.client.mutex("lock:x").try_lock().await.unwrap_err();
+        let error = app
+            .client
+            .mutex("lock:x")
+            .try_lock()
+            .await
+            .optional()
+            .unwrap_err();
         let message = error.to_string();
         assert!(message.contains("0 of the 1 required"), "{message}");
         assert!(error.is_retryable() && error.grace_remaining().is_none());
@@ -145,7 +151,12 @@ async fn assert_outlasts_a_crash(topology: Topology) {
     assert!(sufficient <= TTL, "{sufficient:?}");
     sleep(TTL + GRACE_SLACK + millis(1100)).await;
     assert_eq!(count_lost(&guards), 0);
-    let free = app.client.mutex("{lock:x}:free").try_lock().await;
+    let free = app
+        .client
+        .mutex("{lock:x}:free")
+        .try_lock()
+        .await
+        .optional();
     assert!(free.unwrap().is_some());
 }
 
@@ -167,7 +178,13 @@ fn locks_work_without_a_pause_while_one_replica_is_down() {
         let guards = app.hold(3).await;
         servers.shards[0][1].kill();
         for _ in 0..TTL.as_secs() * 2 {
-            let guard = app.client.mutex("lock:x").try_lock().await.unwrap();
+            let guard = app
+                .client
+                .mutex("lock:x")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap();
             guard.unwrap().release().await.unwrap();
             sleep(secs(1)).await;
         }

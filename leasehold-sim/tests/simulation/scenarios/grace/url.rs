@@ -1,7 +1,7 @@
 //! The manual's steps and recipes, for clients that get their protection from the URL.
 
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, Error, StoreUrl};
+use leasehold_sim::{Client, Error, OptionalExtension, StoreUrl};
 
 use super::{builder, shard_of_lock};
 use crate::scenarios::support::{App, millis, secs};
@@ -47,13 +47,7 @@ async fn has_two_holders(topology: Topology, is_protected: bool) -> bool {
     let holder = App::connect(Client::builder(), &url).await;
     let rival = App::connect(Client::builder(), &url).await;
     let (master, replica) = shard_of_lock(&servers).await;
-    let held = holder
-        .client
-        .mutex("lock:x")
-        .try_lock()
-        .await
-        .unwrap()
-        .unwrap();
+    let held = holder.client.mutex("lock:x").try_lock().await.unwrap();
     let valid_until = now() + held.lease().remaining();
     // The holder would otherwise notice the loss.
     wire::kill(holder.host);
@@ -165,7 +159,12 @@ async fn assert_short_locks_resume(topology: Topology, is_planned: bool) {
         (short..=secs(8)).contains(&pause),
         "{topology:?}: {pause:?}"
     );
-    let long = service.client.mutex("{lock:x}:free").try_lock().await;
+    let long = service
+        .client
+        .mutex("{lock:x}:free")
+        .try_lock()
+        .await
+        .optional();
     assert!(long.unwrap_err().grace_remaining() > Some(secs(20)));
     sleep(secs(60)).await;
     assert!(leader.lease().is_held());

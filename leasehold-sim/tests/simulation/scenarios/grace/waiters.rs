@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold_sim::sim::time::{now, sleep, timeout};
-use leasehold_sim::{Client, RedLock, Result, testing};
+use leasehold_sim::{Client, OptionalExtension, RedLock, Result, testing};
 
 use super::{builder, connect, grace_end};
 use crate::scenarios::support::{App, millis, secs};
@@ -84,7 +84,7 @@ impl Fixture {
             ($lock:expr, $wait:ident, $try_for:ident $(, $value:expr)?) => {{
                 let lock = $lock.outage(OUTAGE);
                 let guard = match limit {
-                    Some(limit) => lock.$try_for($($value,)? limit).await?,
+                    Some(limit) => lock.$try_for($($value,)? limit).await.optional()?,
                     None => Some(lock.$wait($($value)?).await?),
                 };
                 if guard.is_some() {
@@ -250,7 +250,12 @@ fn a_limited_wait_does_not_report_a_lock_that_was_busy_before_the_grace() {
         let (result, ()) = tokio::join!(mutex.try_lock_for(secs(3)), async {
             sleep(secs(1)).await;
             let () = server.query(&["FLUSHALL"]).await;
-            app.client.mutex("lock:y").try_lock().await.unwrap_err();
+            app.client
+                .mutex("lock:y")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap_err();
         });
         let reported = result.unwrap_err().grace_remaining().unwrap() + now();
         assert!(reported.abs_diff(grace_end(server, TTL).await) < millis(5));

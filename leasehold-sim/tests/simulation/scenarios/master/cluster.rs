@@ -1,5 +1,6 @@
 //! Foreign and removed nodes, rebuilt clusters, and a cluster behind a `redis:` URL.
 
+use leasehold_sim::OptionalExtension;
 use leasehold_sim::sim::time::{sleep, timeout};
 
 use super::{assert_uses, connect};
@@ -70,6 +71,7 @@ fn a_rebuilt_cluster_is_followed_once_the_old_one_stays_silent() {
             .mutex("x")
             .try_lock_for(secs(9))
             .await
+            .optional()
             .unwrap_err();
         assert_uses(&app, rebuilt).await;
     });
@@ -198,7 +200,12 @@ fn the_url_of_a_one_shard_cluster_is_followed_to_another_deployment() {
             wire::route(FLOATING_PORT, DEAD_PORT);
             wire::cut(Scope::Host(app.host));
             // The client must not bypass the URL for the same master.
-            app.client.mutex("x").try_lock().await.unwrap_err();
+            app.client
+                .mutex("x")
+                .try_lock()
+                .await
+                .optional()
+                .unwrap_err();
             wire::route(FLOATING_PORT, next.port);
             assert_uses(&app, next).await;
             fail_over(servers).await;
@@ -223,7 +230,15 @@ fn the_url_of_a_one_shard_cluster_is_followed_to_a_larger_one_and_back() {
             wire::cut(Scope::Host(app.host));
             sleep(secs(1)).await;
             let _guard = connect(&url).await.client.mutex("a").lock().await.unwrap();
-            assert!(app.client.mutex("a").try_lock().await.unwrap().is_none());
+            assert!(
+                app.client
+                    .mutex("a")
+                    .try_lock()
+                    .await
+                    .optional()
+                    .unwrap()
+                    .is_none()
+            );
         }
     });
 }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use leasehold_sim::Client;
 use leasehold_sim::sim::dns::{self, Behavior};
 use leasehold_sim::sim::time::sleep;
+use leasehold_sim::{Client, OptionalExtension};
 
 use super::{assert_uses, connect};
 use crate::scenarios::support::{App, count_lost, millis, secs};
@@ -127,7 +127,12 @@ fn a_name_may_also_lead_to_nodes_that_have_not_joined() {
             dns::set_name(NAME, &[unready.port, DEAD_PORT, servers.shards[0][0].port]);
             for url in [URL, "redis-cluster://locks.test"] {
                 let client = connect(url).await.client;
-                let guard = client.multi_lock(["a", "b"]).try_lock().await.unwrap();
+                let guard = client
+                    .multi_lock(["a", "b"])
+                    .try_lock()
+                    .await
+                    .optional()
+                    .unwrap();
                 guard.unwrap().release().await.unwrap();
             }
         }
@@ -262,6 +267,7 @@ fn pub_sub_dials_only_while_a_caller_waits() {
                 .mutex("x")
                 .try_lock_for(millis(300))
                 .await
+                .optional()
                 .unwrap()
                 .is_none()
         );
@@ -324,7 +330,12 @@ fn a_request_ends_the_backoff_of_an_idle_client() {
             sleep(secs(outage)).await;
             server.launch(&[]);
             sleep(millis(600)).await;
-            let guard = app.client.mutex("x").try_lock_for(Duration::ZERO).await;
+            let guard = app
+                .client
+                .mutex("x")
+                .try_lock_for(Duration::ZERO)
+                .await
+                .optional();
             guard.unwrap().unwrap().release().await.unwrap();
         }
     });

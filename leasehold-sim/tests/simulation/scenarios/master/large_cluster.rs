@@ -36,7 +36,7 @@ fn url_of(seed: Server) -> String {
 }
 
 async fn assert_granted_by(app: &App, name: &str, master: Server) {
-    let guard = app.client.mutex(name).try_lock().await.unwrap().unwrap();
+    let guard = app.client.mutex(name).try_lock().await.unwrap();
     assert!(master.has_key(name).await, "another master granted {name}");
     guard.release().await.unwrap();
 }
@@ -180,7 +180,7 @@ fn a_master_that_stalls_after_its_digest_does_not_delay_a_refresh() {
         wire::set(trap).await;
         sleep(millis(700)).await;
         let guard = timeout(millis(100), mutex.try_lock()).await;
-        assert!(matches!(guard, Some(Ok(Some(_)))), "{guard:?}");
+        assert!(matches!(guard, Some(Ok(_))), "{guard:?}");
     });
 }
 

@@ -1,7 +1,7 @@
 //! Refused logins that say nothing about the client's credentials.
 
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, Error};
+use leasehold_sim::{Client, Error, OptionalExtension};
 
 use super::{assert_uses, connect};
 use crate::scenarios::support::secs;
@@ -32,7 +32,7 @@ fn a_wait_outlasts_an_outage_of_the_login_service() {
             logins::refuse_next(usize::MAX);
             wire::cut(Scope::Host(app.host));
             let mutex = app.client.mutex("x");
-            let error = mutex.try_lock().await.unwrap_err();
+            let error = mutex.try_lock().await.optional().unwrap_err();
             assert!(error.is_retryable(), "{error:?}");
             assert!(error.to_string().contains("IAM Authentication"), "{error}");
             let recovery = async {
@@ -40,7 +40,7 @@ fn a_wait_outlasts_an_outage_of_the_login_service() {
                 logins::refuse_next(0);
             };
             let (guard, ()) = tokio::join!(mutex.try_lock_for(secs(40)), recovery);
-            guard.unwrap().unwrap().release().await.unwrap();
+            guard.unwrap().release().await.unwrap();
             app.client.close().await;
         }
     });
@@ -133,7 +133,7 @@ fn without_a_sentinel_a_rejected_login_is_an_outage_unless_all_of_them_reject_it
             wire::route(master.port, master.port);
         };
         let (guard, ()) = tokio::join!(mutex.try_lock_for(secs(60)), recovery);
-        guard.unwrap().unwrap().release().await.unwrap();
+        guard.unwrap().release().await.unwrap();
 
         for server in [&servers.sentinels[..], &[master]].concat() {
             wire::route(server.port, foreign.port);

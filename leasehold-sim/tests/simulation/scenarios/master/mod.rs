@@ -20,7 +20,7 @@ async fn connect(url: &str) -> App {
 /// Asserts that `server` grants the next lock of `app`.
 async fn assert_uses(app: &App, server: Server) {
     let name = format!("lock:{}", now().as_nanos());
-    let guard = app.client.mutex(&name).try_lock().await.unwrap().unwrap();
+    let guard = app.client.mutex(&name).try_lock().await.unwrap();
     assert!(
         server.has_key(&name).await,
         "the client uses another server"

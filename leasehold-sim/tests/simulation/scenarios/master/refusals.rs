@@ -1,5 +1,6 @@
 //! Servers that refuse every write.
 
+use leasehold_sim::OptionalExtension;
 use leasehold_sim::sim::dns::{self, Behavior};
 use leasehold_sim::sim::time::sleep;
 
@@ -58,7 +59,11 @@ fn waits_outlast_a_cluster_that_is_down_but_allows_reads() {
         sleep(secs(7)).await;
         let mutex = app.client.mutex("{b}:mutex");
         let election = app.client.election("{b}:election");
-        let error = mutex.try_lock_for(millis(100)).await.unwrap_err();
+        let error = mutex
+            .try_lock_for(millis(100))
+            .await
+            .optional()
+            .unwrap_err();
         assert!(error.is_retryable(), "{error:?}");
         let resume = async {
             sleep(secs(5)).await;

@@ -28,7 +28,7 @@ async fn assert_another_majority_stores_the_token(fail: impl AsyncFn(Server)) {
             }
         };
         let (guard, ()) = tokio::join!(lock.try_lock(), faults);
-        let token = guard.unwrap().unwrap().token();
+        let token = guard.unwrap().token();
         assert!(now() - started < millis(150), "{:?}", now() - started);
         assert!(earlier < token && token < lock.lock().await.unwrap().token());
     }

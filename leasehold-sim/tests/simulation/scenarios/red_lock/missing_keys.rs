@@ -1,5 +1,6 @@
 //! Servers that drop a held lock, or that did not grant it.
 
+use leasehold_sim::OptionalExtension;
 use leasehold_sim::sim::time::sleep;
 
 use super::{Caller, NAME, set_stale_keys, start_servers};
@@ -41,12 +42,20 @@ async fn assert_only_a_majority_breaks_exclusion(servers: &[Server], successors:
 
     let _first = hide(0);
     drop_lock(servers[0], successors[0]).await;
-    assert!(rival.lock.try_lock_for(secs(45)).await.unwrap().is_none());
+    assert!(
+        rival
+            .lock
+            .try_lock_for(secs(45))
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
     assert!(guard.is_held());
 
     let _second = hide(1);
     drop_lock(servers[1], successors[1]).await;
-    let _taken = rival.lock.try_lock_for(secs(5)).await.unwrap().unwrap();
+    let _taken = rival.lock.try_lock_for(secs(5)).await.unwrap();
     assert!(!guard.lease().remaining().is_zero());
 }
 

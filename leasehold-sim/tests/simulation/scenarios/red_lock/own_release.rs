@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold_sim::OptionalExtension;
 use leasehold_sim::sim::time::{now, sleep, timeout};
 
 use super::{Caller, NODE_TIMEOUT, set_stale_keys, start_servers};
@@ -18,7 +19,7 @@ async fn acquire_across_restart(caller: &Caller, server: Server, downtime: Durat
         server.launch(&[]);
     };
     let (guard, ()) = tokio::join!(caller.lock.try_lock(), restart);
-    guard.unwrap().unwrap().release().await.unwrap();
+    guard.unwrap().release().await.unwrap();
     sleep(secs(5)).await;
 }
 
@@ -67,7 +68,9 @@ fn the_rollback_of_a_failed_round_does_not_make_its_server_busy() {
         for _ in 0..15 {
             set_stale_keys(&servers, &[1, 2]).await;
             let lock = caller.lock.clone();
-            let failed = caller.host.spawn(async move { lock.try_lock().await });
+            let failed = caller
+                .host
+                .spawn(async move { lock.try_lock().await.optional() });
             sleep(millis(10)).await;
             servers[0].set_paused(true);
             assert!(failed.await.unwrap().unwrap().is_none());
@@ -94,7 +97,7 @@ fn a_rejected_release_does_not_make_its_server_busy() {
             sleep(millis(outage)).await;
             servers[0].set_config("min-replicas-to-write", "0").await;
             set_stale_keys(&servers[1..2], &[0]).await;
-            let guard = caller.lock.try_lock().await.unwrap();
+            let guard = caller.lock.try_lock().await.optional().unwrap();
             let guard = guard.unwrap_or_else(|| panic!("busy after {outage} ms"));
             guard.release().await.unwrap();
         }
@@ -111,7 +114,7 @@ fn a_pending_release_does_not_turn_busy_into_an_outage_on_slow_links() {
         // The connections are new, so the second call retries after the rollback of the first.
         assert!(timeout(millis(10), caller.lock.try_lock()).await.is_none());
         let started = now();
-        assert!(caller.lock.try_lock().await.unwrap().is_none());
+        assert!(caller.lock.try_lock().await.optional().unwrap().is_none());
         assert!(now() - started >= NODE_TIMEOUT);
     });
 }
@@ -127,7 +130,7 @@ fn polling_a_busy_lock_takes_one_round_trip() {
         assert!(timeout(millis(10), caller.lock.try_lock()).await.is_none());
         for _ in 0..5 {
             let started = now();
-            assert!(caller.lock.try_lock().await.unwrap().is_none());
+            assert!(caller.lock.try_lock().await.optional().unwrap().is_none());
             assert!(now() - started < millis(110));
         }
     });

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use futures_util::future::join_all;
 use leasehold_sim::sim::time::{now, sleep, timeout};
-use leasehold_sim::{Answer, Error, RedLock};
+use leasehold_sim::{Answer, Error, OptionalExtension, RedLock};
 
 use super::{Caller, NAME, NODE_TIMEOUT, connect_callers, set_stale_keys, start_servers};
 use crate::scenarios::support::{millis, secs};
@@ -24,7 +24,7 @@ fn an_unanswered_retry_does_not_stop_those_to_other_servers() {
             set_stale_keys(&servers[2..3], &[]).await;
         };
         let (guard, ()) = tokio::join!(caller.lock.try_lock(), faults);
-        guard.unwrap().unwrap().release().await.unwrap();
+        guard.unwrap().release().await.unwrap();
     });
 }
 
@@ -62,7 +62,7 @@ fn a_grant_that_is_lost_during_a_tie_is_requested_again() {
                 .await;
         };
         let (guard, ()) = tokio::join!(caller.lock.try_lock(), lose_grant);
-        let _guard = guard.unwrap().unwrap();
+        let _guard = guard.unwrap();
         assert!(servers[0].query::<bool>(&["EXISTS", NAME]).await);
     });
 }
@@ -90,12 +90,9 @@ fn one_of_two_tied_callers_wins_within_five_round_trips() {
                 .each_ref()
                 .map(|caller| caller.lock.clone().answer_timeout(node_timeout));
             let calls = locks.iter().map(RedLock::try_lock);
-            let guards = try_join_all(calls).await.unwrap();
-            assert_eq!(
-                guards.into_iter().flatten().count(),
-                1,
-                "at {near} and {far} ms"
-            );
+            let results = join_all(calls).await.into_iter();
+            let guards = results.filter_map(|result| result.optional().unwrap());
+            assert_eq!(guards.count(), 1, "at {near} and {far} ms");
             servers[2].set_paused(false);
             sleep(secs(1)).await;
         }
@@ -112,7 +109,7 @@ fn a_slow_server_outvotes_one_with_a_stale_key() {
                 .map(|(index, round_trip)| caller.delay(servers[index], millis(round_trip)));
             for stale in 0..2 {
                 set_stale_keys(&servers[..2], &[stale]).await;
-                let guard = caller.lock.try_lock().await.unwrap();
+                let guard = caller.lock.try_lock().await.optional().unwrap();
                 let guard = guard.unwrap_or_else(|| panic!("busy at {near} and {slow} ms"));
                 guard.release().await.unwrap();
                 sleep(secs(1)).await;
@@ -130,7 +127,7 @@ fn two_slow_servers_outvote_two_with_a_stale_key() {
         for (slow, slowest) in [(20, 900), (300, 700), (400, 900), (600, 990)] {
             let _links = [(3, slow), (4, slowest)]
                 .map(|(index, round_trip)| caller.delay(servers[index], millis(round_trip)));
-            let guard = caller.lock.try_lock().await.unwrap();
+            let guard = caller.lock.try_lock().await.optional().unwrap();
             let guard = guard.unwrap_or_else(|| panic!("busy at {slow} and {slowest} ms"));
             guard.release().await.unwrap();
             sleep(secs(1)).await;
@@ -151,7 +148,7 @@ fn a_retry_that_times_out_does_not_turn_busy_into_an_outage() {
                 caller.delay(servers[busy], millis(900))
             };
             let (guard, link) = tokio::join!(caller.lock.try_lock(), slow_down);
-            assert!(guard.unwrap().is_none());
+            assert!(guard.optional().unwrap().is_none());
             drop(link);
             sleep(secs(1)).await;
         }
@@ -174,8 +171,8 @@ fn a_server_that_dies_during_a_tie_is_an_outage_after_one_timeout() {
                 let started = now();
                 let acquire = async {
                     match wait {
-                        Some(wait) => lock.try_lock_for(wait).await,
-                        None => lock.try_lock().await,
+                        Some(wait) => lock.try_lock_for(wait).await.optional(),
+                        None => lock.try_lock().await.optional(),
                     }
                 };
                 let kill = async {
@@ -237,7 +234,7 @@ fn a_waiter_keeps_a_grant_that_it_could_not_regain_in_time() {
             set_stale_keys(&servers, &[0]).await;
         };
         let (guard, ()) = tokio::join!(lock.try_lock_for(millis(1200)), move_keys);
-        guard.unwrap().unwrap().release().await.unwrap();
+        guard.unwrap().release().await.unwrap();
     });
 }
 
@@ -253,7 +250,7 @@ fn a_caller_keeps_a_grant_once_a_retry_has_found_its_server_slow() {
             caller.delay(servers[1], millis(280))
         };
         let (guard, _link) = tokio::join!(caller.lock.try_lock(), slow_down);
-        guard.unwrap().unwrap().release().await.unwrap();
+        guard.unwrap().release().await.unwrap();
     });
 }
 
@@ -274,7 +271,7 @@ fn a_lone_caller_gets_the_result_of_the_servers_that_reply_in_time() {
                 let in_time = (0..size).filter(|&index| round_trips[index] < NODE_TIMEOUT);
                 let free = in_time.clone().filter(|index| !stale.contains(index));
                 let started = now();
-                let result = caller.lock.try_lock().await;
+                let result = caller.lock.try_lock().await.optional();
                 // A tie must not delay a majority that replies within half of the timeout.
                 let mut times: Vec<_> = free.clone().map(|index| round_trips[index]).collect();
                 times.sort();
@@ -320,7 +317,7 @@ fn a_late_grant_counts_while_a_retry_is_unanswered() {
             };
             let (guard, ()) = tokio::join!(caller.lock.try_lock(), pause);
             assert!(now() - started < millis(100));
-            guard.unwrap().unwrap().release().await.unwrap();
+            guard.unwrap().release().await.unwrap();
             servers[stale].set_paused(false);
             sleep(secs(1)).await;
         }
@@ -359,7 +356,7 @@ fn a_split_that_nobody_can_win_is_reported_as_busy_in_time() {
         for (busy, free) in [(0, 1), (1, 0)] {
             set_stale_keys(&servers[..2], &[busy]).await;
             let started = now();
-            assert!(caller.lock.try_lock().await.unwrap().is_none());
+            assert!(caller.lock.try_lock().await.optional().unwrap().is_none());
             assert!(now() - started < NODE_TIMEOUT + millis(200));
             sleep(millis(200)).await;
             assert!(!servers[free].query::<bool>(&["EXISTS", NAME]).await);
@@ -376,8 +373,9 @@ fn one_of_three_callers_that_each_win_one_server_gets_the_lock() {
         for round in 0..100 {
             sleep(secs(1)).await;
             let calls = callers.iter().map(|caller| caller.lock.try_lock());
-            let guards = try_join_all(calls).await.unwrap();
-            assert_eq!(guards.into_iter().flatten().count(), 1, "round {round}");
+            let results = join_all(calls).await.into_iter();
+            let guards = results.filter_map(|result| result.optional().unwrap());
+            assert_eq!(guards.count(), 1, "round {round}");
         }
     });
 }
@@ -400,11 +398,11 @@ fn work_that_outlasts_the_retries_runs_once_although_its_winner_lacks_the_first_
             sleep(secs(1)).await;
             let started = now();
             let winner = async {
-                let _guard = callers[1].lock.try_lock().await.unwrap().unwrap();
+                let _guard = callers[1].lock.try_lock().await.unwrap();
                 sleep(far * 4).await;
             };
             let (guard, ()) = tokio::join!(callers[0].lock.try_lock(), winner);
-            assert!(guard.unwrap().is_none());
+            assert!(guard.optional().unwrap().is_none());
             assert!(now() - started < far * 5);
         }
     });
@@ -420,7 +418,15 @@ fn a_caller_without_the_first_server_reports_a_busy_lock_after_one_round() {
             sleep(secs(1)).await;
             set_stale_keys(&servers, stale).await;
             let started = now();
-            assert!(callers[0].lock.try_lock().await.unwrap().is_none());
+            assert!(
+                callers[0]
+                    .lock
+                    .try_lock()
+                    .await
+                    .optional()
+                    .unwrap()
+                    .is_none()
+            );
             // The second round trip rolls its grant back.
             assert!(now() - started < round_trip * 2 + millis(5), "{stale:?}");
         }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use leasehold_sim::OptionalExtension;
 use leasehold_sim::sim::time::{now, sleep};
 
 use super::Caller;
@@ -27,8 +28,8 @@ impl Workload {
                 let mut grants = vec![];
                 while now() - started < duration {
                     let result = match self.timeout {
-                        Some(timeout) => lock.try_lock_for(timeout).await,
-                        None => lock.try_lock().await,
+                        Some(timeout) => lock.try_lock_for(timeout).await.optional(),
+                        None => lock.try_lock().await.optional(),
                     };
                     if let Some(guard) = result.unwrap() {
                         grants.push(now() - started);

@@ -12,7 +12,7 @@ use std::time::Duration;
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::dns::{self, Behavior};
 use leasehold_sim::sim::time::{now, sleep, timeout};
-use leasehold_sim::{Client, ClientBuilder, Lease, testing};
+use leasehold_sim::{Client, ClientBuilder, Lease, OptionalExtension, testing};
 
 use super::draw::{any_scale, one_in, one_of, up_to};
 use crate::world::link::{Effect, Scope};
@@ -181,7 +181,7 @@ async fn keep_acquiring(plan: &Plan, client: &Client, wrong: &Mutex<Vec<Server>>
     loop {
         let wrong = wrong.lock().unwrap().clone();
         let name = format!("lock:{}", now().as_nanos());
-        match client.mutex(&name).try_lock().await {
+        match client.mutex(&name).try_lock().await.optional() {
             Ok(_guard) if is_on_any(&wrong, &name).await => {
                 plan.fail(&format!("WrongMaster: one of {wrong:?} has granted {name}"));
             }
@@ -197,7 +197,11 @@ async fn keep_contending(plan: &Plan, url: &str, lease: Lease) -> Infallible {
     let host = Host::start();
     loop {
         if let Some(client) = plan.connect(host, url).await {
-            let result = client.mutex(HELD).try_lock_for(plan.ttl * 3 / 2).await;
+            let result = client
+                .mutex(HELD)
+                .try_lock_for(plan.ttl * 3 / 2)
+                .await
+                .optional();
             if matches!(result, Ok(Some(_))) && lease.is_held() {
                 plan.fail("Overlap: a new client has acquired the held lock");
             }
@@ -222,7 +226,7 @@ async fn compare_with_new_client(plan: &Plan, url: &str, running: [&Client; 2], 
             return;
         }
         for client in running {
-            let result = client.mutex(name).try_lock().await;
+            let result = client.mutex(name).try_lock().await.optional();
             if !matches!(result, Ok(None)) {
                 plan.fail(&format!("LeftBehind: a new client's lock gives {result:?}"));
             }
