@@ -91,7 +91,7 @@ async fn missing_semaphore(client: &Client, name: &str) -> Result<Option<String>
 }
 
 async fn execute(client: &Client, task: &Count, wait_limit: WaitLimit) -> Result<Outcome, Error> {
-    let semaphore = || client.semaphore(&task.name);
+    let semaphore = || client.counting_semaphore(&task.name);
     let latch = || client.latch(&task.name);
     let counter = || client.counter(&task.name);
     let float = || client.float_counter(&task.name);

@@ -184,7 +184,7 @@ impl Run {
     async fn set_counts(&self) {
         let client = self.client().await;
         let permits = client
-            .semaphore(SEMAPHORE.0)
+            .counting_semaphore(SEMAPHORE.0)
             .try_set_permits(SEMAPHORE.1)
             .await;
         let latch = client.latch(LATCH.0).try_set(LATCH.1).await;
@@ -224,7 +224,10 @@ impl Run {
     /// Records the final counts, and whether all leased permits can be acquired.
     async fn read_counts(&self) {
         let client = self.client().await;
-        let permits = client.semaphore(SEMAPHORE.0).available_permits().await;
+        let permits = client
+            .counting_semaphore(SEMAPHORE.0)
+            .available_permits()
+            .await;
         let latch = client.latch(LATCH.0).count().await;
         let pool = client.permit_semaphore(PERMITS.0);
         let _ = pool.try_set_permits(PERMITS.1).await;

@@ -51,7 +51,7 @@ async fn a_zero_timeout_does_not_wait_for_an_outage_to_end() {
         .optional()
         .unwrap_err();
     client
-        .semaphore("x")
+        .counting_semaphore("x")
         .try_acquire_for(zero)
         .await
         .optional()
@@ -71,7 +71,7 @@ async fn a_zero_timeout_does_not_wait_for_an_outage_to_end() {
     assert_eq!(start.elapsed(), zero);
 
     client
-        .semaphore("x")
+        .counting_semaphore("x")
         .outage(WAIT)
         .acquire()
         .await

@@ -39,7 +39,7 @@ impl Lock {
     async fn create(self, client: &Client) {
         let created = match self {
             Self::Permit => client.permit_semaphore("x").try_set_permits(1).await,
-            Self::Semaphore => client.semaphore("x").try_set_permits(1).await,
+            Self::Semaphore => client.counting_semaphore("x").try_set_permits(1).await,
             _ => return,
         };
         assert!(created.unwrap());
@@ -63,9 +63,9 @@ impl Lock {
                 Ok(())
             }
             Self::Semaphore => {
-                client.semaphore("x").acquire().await?;
+                client.counting_semaphore("x").acquire().await?;
                 sleep(time).await;
-                client.semaphore("x").release().await
+                client.counting_semaphore("x").release().await
             }
         }
     }

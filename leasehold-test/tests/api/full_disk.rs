@@ -140,7 +140,7 @@ async fn releases_that_lengthen_a_record_work_after_acquires_were_refused() {
         let client = connect(&disk).await;
         let minimum = client.mutex("{x}minimum").min_hold(LONG).lock().await;
         let (run, job_guard) = client.job("{x}job", LONG).try_start().await.unwrap();
-        let semaphore = client.semaphore("{x}semaphore");
+        let semaphore = client.counting_semaphore("{x}semaphore");
         semaphore.try_set_permits(0).await.unwrap();
         let mut guards = vec![];
         disk.fill();
@@ -155,7 +155,7 @@ async fn releases_that_lengthen_a_record_work_after_acquires_were_refused() {
         assert_refused(refused, &disk, FULL);
         connect(&disk)
             .await
-            .semaphore("{x}semaphore")
+            .counting_semaphore("{x}semaphore")
             .release()
             .await
             .unwrap();

@@ -173,7 +173,7 @@ impl Model {
     /// background.
     async fn use_semaphore(&mut self) {
         let name = self.name("semaphore");
-        let semaphore = self.observer.semaphore(&name);
+        let semaphore = self.observer.counting_semaphore(&name);
         if self.random.between(0, 2) == 0 {
             self.disk.free();
             assert!(semaphore.try_set_permits(1).await.unwrap());

@@ -67,7 +67,7 @@ async fn fair_waiters_that_join_and_cancel_together_share_writes() {
 #[tokio::test]
 async fn semaphore_and_latch_updates_do_not_enlarge_the_file() {
     let (_store, client) = connect().await;
-    let (semaphore, latch) = (client.semaphore("x"), client.latch("{x}:latch"));
+    let (semaphore, latch) = (client.counting_semaphore("x"), client.latch("{x}:latch"));
     semaphore.try_set_permits(1).await.unwrap();
     for _ in 0..100 {
         semaphore.acquire().await.unwrap();
@@ -82,7 +82,11 @@ async fn semaphore_and_latch_updates_do_not_enlarge_the_file() {
 #[tokio::test]
 async fn a_rejected_request_does_not_fail_the_others_in_its_batch() {
     let (_store, client) = connect().await;
-    client.semaphore("x").try_set_permits(1).await.unwrap();
+    client
+        .counting_semaphore("x")
+        .try_set_permits(1)
+        .await
+        .unwrap();
     let [before, wrong_type, after] = ["{x}:a", "x", "{x}:b"].map(|name| client.mutex(name));
     let results = tokio::join!(before.lock(), wrong_type.lock(), after.lock());
     assert!(matches!(results.1, Err(Error::Protocol(_))), "{results:?}");
@@ -93,7 +97,7 @@ async fn a_rejected_request_does_not_fail_the_others_in_its_batch() {
 #[tokio::test]
 async fn an_unpolled_acquire_blocks_no_other_request_and_is_rolled_back() {
     let (_store, client) = connect().await;
-    let semaphore = client.semaphore("x");
+    let semaphore = client.counting_semaphore("x");
     semaphore.try_set_permits(3).await.unwrap();
     let available = async || {
         step("the count", semaphore.available_permits())

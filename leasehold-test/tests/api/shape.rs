@@ -112,7 +112,7 @@ async fn client_and_lock_futures_are_send() {
 async fn semaphore_latch_and_counter_futures_are_send() {
     let client = Client::memory();
     let wait = Duration::from_millis(1);
-    let semaphore = client.semaphore("s");
+    let semaphore = client.counting_semaphore("s");
     send(&semaphore.acquire());
     send(&semaphore.acquire_many(2));
     send(&semaphore.try_acquire_for(wait));
@@ -173,7 +173,10 @@ async fn acquire_and_wait_futures_are_small() {
     let mutex = Client::memory().mutex("shape");
     let waiting = size_of_val(&mutex.lock());
     assert!(waiting <= 4_096, "{waiting} bytes");
-    let (semaphore, latch) = (Client::memory().semaphore("s"), Client::memory().latch("l"));
+    let (semaphore, latch) = (
+        Client::memory().counting_semaphore("s"),
+        Client::memory().latch("l"),
+    );
     let waiting = [
         size_of_val(&semaphore.acquire()),
         size_of_val(&latch.wait()),

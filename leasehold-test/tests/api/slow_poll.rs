@@ -60,7 +60,7 @@ impl Waiter {
                 permits.try_set_permits(1).await?;
                 Box::new(permits.acquire().await?)
             }
-            Self::Semaphore => Box::new(client.semaphore("x").try_set_permits(0).await?),
+            Self::Semaphore => Box::new(client.counting_semaphore("x").try_set_permits(0).await?),
             Self::Latch => Box::new(client.latch("x").try_set(1).await?),
             Self::Candidate | Self::Observer => {
                 Box::new(client.election("x").ttl(LONG).campaign("first").await?)
@@ -93,8 +93,8 @@ impl Waiter {
                 permits.acquire().await?.release().await
             }
             Self::Semaphore => {
-                client.semaphore("x").acquire().await?;
-                client.semaphore("x").release().await
+                client.counting_semaphore("x").acquire().await?;
+                client.counting_semaphore("x").release().await
             }
             Self::Latch => client.latch("x").wait().await,
             Self::Multi => client.multi_lock(["w", "x"]).lock().await?.release().await,
@@ -327,7 +327,7 @@ async fn without_faults_no_hand_over_waits_for_the_poll() {
         sleep(10 * SECOND).await;
         let (released, messages) = (Instant::now(), stats(&client).woken_by_message);
         match waiter {
-            Waiter::Semaphore => holder.semaphore("x").release().await.unwrap(),
+            Waiter::Semaphore => holder.counting_semaphore("x").release().await.unwrap(),
             Waiter::Latch => holder.latch("x").count_down().await.unwrap(),
             _ => drop(held),
         }

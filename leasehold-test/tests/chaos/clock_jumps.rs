@@ -34,7 +34,10 @@ async fn wait_for_queue_length(client: &Client, length: usize) {
 async fn clock_jumps_preserve_the_counts_of_a_semaphore_and_a_latch() {
     let server = Server::start_with_clock(&[]).await;
     let client = connect(&server.url()).await;
-    let (semaphore, latch) = (client.semaphore("semaphore"), client.latch("latch"));
+    let (semaphore, latch) = (
+        client.counting_semaphore("semaphore"),
+        client.latch("latch"),
+    );
     assert!(semaphore.try_set_permits(3).await.unwrap());
     assert!(latch.try_set(3).await.unwrap());
     for (left, jump) in [(2, JUMP), (1, -JUMP), (0, JUMP)] {

@@ -61,7 +61,7 @@ impl Operation {
 
     /// Runs the operation and converts its result to an integer.
     async fn run(self, client: Client, name: String) -> Result<i64> {
-        let semaphore = client.semaphore(&name);
+        let semaphore = client.counting_semaphore(&name);
         match self {
             Self::Acquire => semaphore.acquire().await.map(|()| 0),
             Self::Release => semaphore.release().await.map(|()| 0),
@@ -207,7 +207,7 @@ async fn permits_are_conserved_under_random_connection_faults() {
     const PERMITS: i64 = 3;
     let server = Server::start().await;
     let direct = connect(&server.url()).await;
-    let semaphore = direct.semaphore("s");
+    let semaphore = direct.counting_semaphore("s");
     semaphore.try_set_permits(3).await.unwrap();
     let mut random = Random::seeded("permits_are_conserved_under_random_connection_faults");
     let canceler = Canceler::default();
@@ -221,7 +221,7 @@ async fn permits_are_conserved_under_random_connection_faults() {
             let (client, direct, canceler) = (client.clone(), semaphore.clone(), canceler.clone());
             let mut random = Random::fixed(random.number());
             workers.spawn(async move {
-                let semaphore = client.semaphore("s");
+                let semaphore = client.counting_semaphore("s");
                 for _ in 0..25 {
                     let permits = u32::try_from(random.between(1, 4)).unwrap();
                     let limit = random.up_to(Duration::from_millis(700));
@@ -257,7 +257,7 @@ async fn a_missed_notification_only_delays_waiters() {
     let client = connect(&server.url()).await;
     testing::set_slow_poll(&client, true);
     client.latch("l").try_set(1).await.unwrap();
-    let (semaphore, latch) = (client.semaphore("s"), client.latch("l"));
+    let (semaphore, latch) = (client.counting_semaphore("s"), client.latch("l"));
     let waiting = spawn(async move { tokio::join!(semaphore.acquire(), latch.wait()) });
     eventually("both waiters have subscribed", async || {
         stats(&client).live == 2
@@ -315,7 +315,7 @@ async fn a_rejected_request_is_rejected_again_on_retry() {
 #[tokio::test(start_paused = true)]
 async fn an_idempotency_key_expires_after_a_minute() {
     let client = Client::memory();
-    let semaphore = client.semaphore("s");
+    let semaphore = client.counting_semaphore("s");
     semaphore.release().await.unwrap();
     let has_idempotency_key = || {
         let keys = testing::keys(&client).unwrap();

@@ -21,7 +21,7 @@ async fn a_full_server_rejects_a_mutex_but_creates_multi_locks_and_counts() {
     assert!(client.latch("latch").try_set(1).await.unwrap());
     assert!(
         client
-            .semaphore("semaphore")
+            .counting_semaphore("semaphore")
             .try_set_permits(1)
             .await
             .unwrap()

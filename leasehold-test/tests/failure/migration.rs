@@ -355,7 +355,7 @@ async fn the_last_permit_is_released(case: Case<'_>) {
 }
 
 async fn a_semaphore_is_acquired(case: Case<'_>) {
-    let semaphore = case.client.semaphore(&case.name);
+    let semaphore = case.client.counting_semaphore(&case.name);
     assert!(semaphore.try_set_permits(2).await.unwrap());
     case.during_migration(semaphore.acquire()).await.unwrap();
     assert_eq!(

@@ -87,7 +87,7 @@ async fn acquire(client: &Client, kind: &str) -> Result<()> {
             semaphore.try_acquire().await?.forget()
         }
         _ => {
-            client.semaphore(name).try_acquire().await?;
+            client.counting_semaphore(name).try_acquire().await?;
             return Ok(());
         }
     };
@@ -104,7 +104,7 @@ async fn every_kind_waits_for_replicas_and_rolls_back_without_them() {
         .await
         .unwrap();
     client
-        .semaphore("semaphore")
+        .counting_semaphore("semaphore")
         .try_set_permits(1)
         .await
         .unwrap();

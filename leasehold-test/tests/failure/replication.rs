@@ -130,7 +130,11 @@ async fn an_acquire_retried_on_a_new_connection_waits_for_replicas() {
     pair.replica.pause();
     let acquire = Trigger::script("semaphore_acquire");
     let fault = proxy.inject(acquire, Point::AfterExecution, Action::Disconnect);
-    let result = client.semaphore("s").try_acquire().await.optional();
+    let result = client
+        .counting_semaphore("s")
+        .try_acquire()
+        .await
+        .optional();
     fault.fired().await;
     assert!(
         result.as_ref().is_err_and(Error::is_retryable),
@@ -140,7 +144,7 @@ async fn an_acquire_retried_on_a_new_connection_waits_for_replicas() {
 
 /// Reduces the number of permits in every way.
 async fn change_counts(client: &Client) -> Vec<Result<()>> {
-    let semaphore = client.semaphore("semaphore");
+    let semaphore = client.counting_semaphore("semaphore");
     let permits = client.permit_semaphore("permits");
     let changes = [
         semaphore.add_permits(-1).boxed(),
@@ -162,7 +166,11 @@ async fn permit_reductions_wait_for_replicas_but_counters_and_releases_do_not() 
     let unknown = |result: &Result<()>| result.as_ref().is_err_and(Error::outcome_is_unknown);
     assert!(results.iter().all(unknown), "{results:?}");
     step("the calls that do not wait", async {
-        client.semaphore("semaphore").release().await.unwrap();
+        client
+            .counting_semaphore("semaphore")
+            .release()
+            .await
+            .unwrap();
         client.counter("counter").fetch_add(1).await.unwrap();
         client.latch("latch").try_set(2).await.unwrap();
         client.latch("latch").count_down().await.unwrap();

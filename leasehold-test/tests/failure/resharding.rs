@@ -84,9 +84,9 @@ impl Resource {
             ),
             Role::Permit => under!(client.permit_semaphore(name).acquire()),
             Role::Semaphore => {
-                client.semaphore(name).acquire().await?;
+                client.counting_semaphore(name).acquire().await?;
                 self.occupy(role, duration).await;
-                client.semaphore(name).release().await
+                client.counting_semaphore(name).release().await
             }
         }
     }

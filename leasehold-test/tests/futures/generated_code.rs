@@ -47,7 +47,7 @@ const BLOCKING: &[(&str, usize)] = &[
     ("client.multi_lock([any::<&str>()]).with(|_| ())?", 10),
     ("RedLock::new([&client], any()).with(|_| ())?", 10),
     ("client.permit_semaphore(any()).with(|_| ())?", 7),
-    ("client.semaphore(any()).acquire()?", 2),
+    ("client.counting_semaphore(any()).acquire()?", 2),
     ("client.latch(any()).wait()?", 2),
     ("client.counter(any()).store_if(.., 1)?", 7),
     ("client.value_mutex(any()).lock()?.commit(any())?", 9),

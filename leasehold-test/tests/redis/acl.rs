@@ -212,7 +212,10 @@ async fn exercise(feature: &str, one: &Client, two: &Client) -> Result<Outcome> 
 async fn exercise_count(feature: &str, one: &Client, two: &Client) -> Result<Outcome> {
     match feature {
         "semaphore" => {
-            let (semaphore, other) = (one.semaphore(feature), two.semaphore(feature));
+            let (semaphore, other) = (
+                one.counting_semaphore(feature),
+                two.counting_semaphore(feature),
+            );
             semaphore.try_set_permits_with_ttl(1, LONG).await?;
             semaphore.acquire().await?;
             let release = async {

@@ -230,7 +230,11 @@ async fn a_call_that_needs_redis_6_2_says_so_before_it_acquires_anything() {
             .optional()
             .err(),
         client.permit_semaphore("c").try_set_permits(1).await.err(),
-        client.semaphore("c").try_set_permits(1).await.err(),
+        client
+            .counting_semaphore("c")
+            .try_set_permits(1)
+            .await
+            .err(),
         client.latch("d").try_set(1).await.err(),
         client.counter("e").fetch_add(1).await.err(),
     ] {

@@ -75,7 +75,7 @@ async fn a_timeout_names_its_server() {
     for error in [
         client.mutex("x").try_lock().await.optional().unwrap_err(),
         client.counter("n").load().await.unwrap_err(),
-        client.semaphore("s").release().await.unwrap_err(),
+        client.counting_semaphore("s").release().await.unwrap_err(),
         client.value_mutex("v").get().await.unwrap_err(),
     ] {
         let Error::Timeout(timeout) = &error else {

@@ -46,7 +46,11 @@ impl Lock {
             Self::Multi => erase!(client.multi_lock(["x", "y"]).try_lock()),
             Self::Red => erase!(RedLock::new([client], "x").answer_timeout(LONG).try_lock()),
             Self::Semaphore => {
-                let acquired = client.semaphore("x").try_acquire().await.optional()?;
+                let acquired = client
+                    .counting_semaphore("x")
+                    .try_acquire()
+                    .await
+                    .optional()?;
                 acquired.map(|()| -> Forget { Box::new(|| ()) })
             }
         })

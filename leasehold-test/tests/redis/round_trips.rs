@@ -25,7 +25,7 @@ async fn start() -> (Server, Proxy, Client) {
 #[tokio::test]
 async fn a_wait_that_is_shorter_than_a_round_trip_acquires_a_free_lock() {
     let (server, proxy, client) = start().await;
-    let (permits, semaphore) = (client.permit_semaphore("p"), client.semaphore("s"));
+    let (permits, semaphore) = (client.permit_semaphore("p"), client.counting_semaphore("s"));
     permits.try_set_permits(1).await.unwrap();
     semaphore.try_set_permits(1).await.unwrap();
     proxy.set_flow(Direction::Replies, Flow::Delayed(Duration::from_millis(5)));
@@ -87,7 +87,7 @@ async fn a_wait_that_is_shorter_than_a_round_trip_acquires_a_free_lock() {
 #[tokio::test]
 async fn free_permits_are_requested_without_waiting_for_a_reply() {
     let (server, proxy, client) = start().await;
-    let (permits, semaphore) = (client.permit_semaphore("p"), client.semaphore("s"));
+    let (permits, semaphore) = (client.permit_semaphore("p"), client.counting_semaphore("s"));
     permits.try_set_permits(1_000).await.unwrap();
     semaphore.try_set_permits(1_000).await.unwrap();
     proxy.set_flow(Direction::Replies, Flow::Stopped);
@@ -111,7 +111,7 @@ async fn free_permits_are_requested_without_waiting_for_a_reply() {
 async fn permits_that_become_free_together_are_not_granted_one_per_round_trip() {
     let (server, proxy, client) = start().await;
     let mut waiters = TaskSet::default();
-    for semaphore in vec![client.semaphore("s"); 500] {
+    for semaphore in vec![client.counting_semaphore("s"); 500] {
         waiters.spawn(async move { semaphore.acquire().await.unwrap() });
     }
     waiters_parked(&client).await;
@@ -122,7 +122,11 @@ async fn permits_that_become_free_together_are_not_granted_one_per_round_trip() 
         .connect(&server.url())
         .await
         .unwrap();
-    other.semaphore("s").release_many(500).await.unwrap();
+    other
+        .counting_semaphore("s")
+        .release_many(500)
+        .await
+        .unwrap();
     step("the waiters", waiters.join_all()).await;
     assert_eq!(server.query::<i64>(&["GET", "s"]).await, 0);
 }

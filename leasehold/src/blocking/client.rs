@@ -162,7 +162,7 @@ impl Client {
     /// Returns a handle to the [`PermitSemaphore`] named `name`, whose permits have leases.
     ///
     /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
-    #[doc(alias = "getPermitExpirableSemaphore")]
+    #[doc(alias = "getPermitExpirableSemaphore", alias = "semaphore")]
     #[must_use]
     pub fn permit_semaphore(&self, name: &str) -> PermitSemaphore {
         PermitSemaphore::new(self.driver.client.permit_semaphore(name), &self.driver)
@@ -173,8 +173,8 @@ impl Client {
     /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
     #[doc(alias = "getSemaphore")]
     #[must_use]
-    pub fn semaphore(&self, name: &str) -> Semaphore {
-        Semaphore::new(self.driver.client.semaphore(name), &self.driver)
+    pub fn counting_semaphore(&self, name: &str) -> Semaphore {
+        Semaphore::new(self.driver.client.counting_semaphore(name), &self.driver)
     }
 
     /// Returns a handle to the countdown [`Latch`] named `name`.

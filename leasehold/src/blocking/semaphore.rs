@@ -23,7 +23,7 @@ use crate::lock::{LockOptions, setters};
 /// ```
 /// # fn main() -> leasehold::Result<()> {
 /// let client = leasehold::blocking::Client::memory();
-/// let downloads = client.semaphore("lock:downloads");
+/// let downloads = client.counting_semaphore("lock:downloads");
 /// downloads.try_set_permits(2)?;
 /// downloads.acquire()?;
 /// assert_eq!(downloads.available_permits()?, 1);
@@ -97,7 +97,7 @@ impl Semaphore {
         self.driver.call(self.inner.release())
     }
 
-    /// Returns the name passed to [`Client::semaphore`](super::Client::semaphore).
+    /// Returns the name passed to [`Client::counting_semaphore`](super::Client::counting_semaphore).
     #[must_use]
     pub fn name(&self) -> &str {
         self.inner.name()

@@ -93,7 +93,7 @@ impl Client {
     /// Returns a handle to the [`PermitSemaphore`] named `name`, whose permits have leases.
     ///
     /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
-    #[doc(alias = "getPermitExpirableSemaphore")]
+    #[doc(alias = "getPermitExpirableSemaphore", alias = "semaphore")]
     #[must_use]
     pub fn permit_semaphore(&self, name: &str) -> PermitSemaphore {
         PermitSemaphore::new(Arc::clone(&self.engine), name)
@@ -102,9 +102,20 @@ impl Client {
     /// Returns a handle to the [`Semaphore`] named `name`, whose permits have no owner or lease.
     ///
     /// This sends no request. The name is a Redis key; see [`mutex`](Self::mutex).
+    ///
+    /// A permit has no guard, so you must release it yourself. For a semaphore like tokio's, use
+    /// [`permit_semaphore`](Self::permit_semaphore). There is no method `semaphore` that could be
+    /// mistaken for one:
+    ///
+    /// ```compile_fail,E0599
+    /// # async fn example(client: leasehold::Client) -> leasehold::Result<()> {
+    /// let _permit = client.semaphore("lock:uploads").acquire().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias = "getSemaphore")]
     #[must_use]
-    pub fn semaphore(&self, name: &str) -> Semaphore {
+    pub fn counting_semaphore(&self, name: &str) -> Semaphore {
         Semaphore::new(Arc::clone(&self.engine), name)
     }
 

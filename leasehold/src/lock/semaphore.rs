@@ -57,7 +57,7 @@ use crate::op::semaphore::Add;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> leasehold::Result<()> {
 /// let client = leasehold::Client::memory();
-/// let downloads = client.semaphore("lock:downloads");
+/// let downloads = client.counting_semaphore("lock:downloads");
 /// downloads.try_set_permits(2).await?;
 /// downloads.acquire().await?;
 /// assert_eq!(downloads.available_permits().await?, 1);
@@ -164,7 +164,7 @@ impl Semaphore {
         self.release_many(1).await
     }
 
-    /// Returns the name passed to [`Client::semaphore`](crate::Client::semaphore).
+    /// Returns the name passed to [`Client::counting_semaphore`](crate::Client::counting_semaphore).
     #[must_use]
     pub fn name(&self) -> &str {
         &self.options.name

@@ -78,7 +78,7 @@ impl Kind {
                 Box::pin(semaphore.acquire().await?.release())
             }
             Self::Semaphore => {
-                let semaphore = client.semaphore(name);
+                let semaphore = client.counting_semaphore(name);
                 semaphore.acquire().await?;
                 Box::pin(async move { semaphore.release().await })
             }
@@ -107,7 +107,7 @@ impl Kind {
                 Ok(Box::pin(async move { latch.count_down().await }))
             }
             Self::Semaphore => {
-                client.semaphore(&name).try_set_permits(1).await?;
+                client.counting_semaphore(&name).try_set_permits(1).await?;
                 self.acquire(client, name).await
             }
             Self::Read => Self::Write.acquire(client, name).await,
@@ -170,7 +170,7 @@ impl Workload {
                 guard.release().await?;
             }
             Self::SemaphoreOps => {
-                let semaphore = client.semaphore(&name);
+                let semaphore = client.counting_semaphore(&name);
                 semaphore.try_set_permits(1).await?;
                 for _ in 0..size {
                     semaphore.acquire().await?;

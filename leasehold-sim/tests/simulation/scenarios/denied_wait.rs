@@ -13,7 +13,7 @@ fn only_a_commit_has_an_unknown_outcome_and_nothing_is_applied_twice() {
         let server = servers.servers()[0];
         let app = App::connect(Client::builder().replicas(1), &server.url()).await;
         let guard = app.client.value_mutex("lock:value").lock().await.unwrap();
-        let semaphore = app.client.semaphore("semaphore");
+        let semaphore = app.client.counting_semaphore("semaphore");
         semaphore.try_set_permits(5).await.unwrap();
         let () = server.query(&["ACL", "SETUSER", "default", "-wait"]).await;
 

@@ -27,7 +27,7 @@ async fn start() -> (Server, Server, App) {
     let permits = app.client.permit_semaphore("permit");
     permits.set_permits(100).await.unwrap();
     app.client
-        .semaphore("count")
+        .counting_semaphore("count")
         .add_permits(100)
         .await
         .unwrap();
@@ -57,7 +57,7 @@ async fn acquire(client: &Client, kind: &str) -> Result<Duration> {
         "value" => timed!(client.value_mutex(kind).lock()),
         "multi" => timed!(client.multi_lock(["a", "b"]).lock()),
         _ => client
-            .semaphore(kind)
+            .counting_semaphore(kind)
             .acquire()
             .await
             .map(|()| now() - started),

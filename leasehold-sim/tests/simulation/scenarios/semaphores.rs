@@ -39,7 +39,7 @@ impl Workload {
         let holds = host.spawn(async move {
             let client = Client::connect(&server.url()).await.unwrap();
             let leased = client.permit_semaphore("leased");
-            let counted = client.semaphore("counted");
+            let counted = client.counting_semaphore("counted");
             leased.try_set_permits(self.permits.into()).await.unwrap();
             counted.try_set_permits(self.permits).await.unwrap();
             let _link = wire::impair(Scope::Host(host), Effect::Delay(round_trip));
@@ -243,13 +243,13 @@ fn a_distant_client_shares_permits_that_are_held_for_less_than_a_turn() {
 /// Connects a nearby client, and creates the semaphore if necessary.
 async fn connect(server: Server, permits: u32) -> Client {
     let client = Client::connect(&server.url()).await.unwrap();
-    let semaphore = client.semaphore("counted");
+    let semaphore = client.counting_semaphore("counted");
     semaphore.try_set_permits(permits).await.unwrap();
     client
 }
 
 async fn hold(client: &Client, time: Duration) {
-    let semaphore = client.semaphore("counted");
+    let semaphore = client.counting_semaphore("counted");
     semaphore.acquire().await.unwrap();
     sleep(with_jitter(time)).await;
     semaphore.release().await.unwrap();

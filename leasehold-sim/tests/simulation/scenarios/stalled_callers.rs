@@ -192,7 +192,7 @@ fn a_caller_that_is_always_late_learns_of_an_outage() {
 fn a_stalled_call_loses_no_permit_without_a_lease() {
     simulate(async {
         let (process, _) = Process::pair().await;
-        let semaphore = process.client().semaphore("x");
+        let semaphore = process.client().counting_semaphore("x");
         semaphore.try_set_permits(3).await.unwrap();
         // This loads the script.
         assert!(semaphore.try_acquire().await.optional().unwrap().is_some());

@@ -61,7 +61,7 @@ impl Kind {
                 Box::pin(lock.wait(wait).acquire().await.unwrap().release())
             }
             Self::Semaphore => {
-                let lock = client.semaphore(&name).wait(wait);
+                let lock = client.counting_semaphore(&name).wait(wait);
                 lock.try_set_permits(1).await.unwrap();
                 lock.acquire().await.unwrap();
                 Box::pin(async move { lock.release().await })

@@ -40,7 +40,7 @@ pub(super) async fn initialize(client: &Client, work: Work) -> Result<()> {
     match work {
         Work::Semaphore => {
             client
-                .semaphore(&name)
+                .counting_semaphore(&name)
                 .try_set_permits(SEMAPHORE_SIZE)
                 .await?
         }
@@ -61,7 +61,7 @@ pub(super) async fn record_final(client: &Client, work: Work) -> Result<()> {
     let name = name(work);
     let count = match work {
         Work::Semaphore => {
-            client.semaphore(&name).available_permits().await? - i64::from(SEMAPHORE_SIZE)
+            client.counting_semaphore(&name).available_permits().await? - i64::from(SEMAPHORE_SIZE)
         }
         Work::Latch => client.latch(&name).count().await?.cast_signed() - i64::from(LATCH_SIZE),
         Work::Counter => client.counter(&name).load().await?,
@@ -99,7 +99,7 @@ async fn update(
 }
 
 pub(super) async fn use_semaphore(worker: &Worker) {
-    let semaphore = worker.client().semaphore(&name(Work::Semaphore));
+    let semaphore = worker.client().counting_semaphore(&name(Work::Semaphore));
     // Permits can leak, so an unlimited wait might never end.
     let has_stalls = worker.plan().stalling_tasks > 0;
     let wait = any_scale(Duration::from_secs(if has_stalls { 16 } else { 4 }), 6);

@@ -127,7 +127,7 @@ impl Actor {
                 acquire!(self, request, permits, acquire try_acquire try_acquire_for, Held::Permit)
             }
             "semaphore" => {
-                let semaphore = client.semaphore(name);
+                let semaphore = client.counting_semaphore(name);
                 let wait = request.wait();
                 let acquired = match wait {
                     None => semaphore.acquire().await.map(Some),

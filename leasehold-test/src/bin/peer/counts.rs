@@ -7,7 +7,10 @@ use crate::request::{Failure, Request};
 
 pub(crate) async fn serve(client: &Client, request: &Request) -> Result<Value, Failure> {
     let name = request.name.as_str();
-    let (semaphore, permits) = (client.semaphore(name), client.permit_semaphore(name));
+    let (semaphore, permits) = (
+        client.counting_semaphore(name),
+        client.permit_semaphore(name),
+    );
     let (latch, counter) = (client.latch(name), client.counter(name));
     let float = client.float_counter(name);
     let float_value = || request.value.as_ref().and_then(serde_json::Number::as_f64);

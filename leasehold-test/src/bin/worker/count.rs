@@ -58,7 +58,7 @@ impl Drop for Change<'_> {
 
 /// Acquires or releases a few permits, with equal probability.
 pub(crate) async fn permits(client: &Client, call: &Call, random: &mut Random) {
-    let semaphore = client.semaphore(SEMAPHORE.0);
+    let semaphore = client.counting_semaphore(SEMAPHORE.0);
     let permits = u32::try_from(random.between(1, 4)).expect("count out of range");
     let delta = i64::from(permits);
     let cancel_after = random.up_to(Duration::from_millis(10));

@@ -17,7 +17,7 @@ on_all_stores! {
 
 fn a_thread_waits_for_a_permit(fixture: &Fixture) {
     let (a, b) = (fixture.client(), fixture.client());
-    let semaphore = a.semaphore("s");
+    let semaphore = a.counting_semaphore("s");
     assert!(semaphore.try_set_permits(1).unwrap());
     assert!(semaphore.try_acquire().optional().unwrap().is_some());
     assert!(
@@ -27,7 +27,7 @@ fn a_thread_waits_for_a_permit(fixture: &Fixture) {
             .unwrap()
             .is_none()
     );
-    let waiting = b.semaphore("s");
+    let waiting = b.counting_semaphore("s");
     let waiting = spawn(move || waiting.acquire().unwrap());
     assert!(waiting.join_timeout(QUIET_PERIOD).is_none());
     semaphore.release().unwrap();
@@ -49,7 +49,7 @@ fn an_interrupted_wait_acquires_no_permit(fixture: &Fixture) {
     let (a, b) = (fixture.client(), fixture.client());
     a.latch("l").try_set(1).unwrap();
     let interrupt = Interrupt::new();
-    let (semaphore, signal) = (b.semaphore("s"), interrupt.clone());
+    let (semaphore, signal) = (b.counting_semaphore("s"), interrupt.clone());
     let acquiring = spawn(move || semaphore.acquire_interruptibly(2, &signal));
     let (latch, signal) = (b.latch("l"), interrupt.clone());
     let waiting = spawn(move || latch.wait_interruptibly(&signal));
@@ -60,9 +60,9 @@ fn an_interrupted_wait_acquires_no_permit(fixture: &Fixture) {
     interrupt.interrupt();
     assert!(matches!(acquiring.join(), Err(Error::Interrupted)));
     assert!(matches!(waiting.join(), Err(Error::Interrupted)));
-    a.semaphore("s").release_many(2).unwrap();
+    a.counting_semaphore("s").release_many(2).unwrap();
     assert!(
-        a.semaphore("s")
+        a.counting_semaphore("s")
             .try_acquire_many_for(2, WAIT_TIMEOUT)
             .optional()
             .unwrap()
@@ -72,9 +72,9 @@ fn an_interrupted_wait_acquires_no_permit(fixture: &Fixture) {
 
 fn permits_released_before_close_are_available(fixture: &Fixture) {
     let (a, b) = (fixture.client(), fixture.client());
-    a.semaphore("s").release_many(3).unwrap();
+    a.counting_semaphore("s").release_many(3).unwrap();
     assert_eq!(a.close().unreleased, 0);
-    assert_eq!(b.semaphore("s").drain_permits().unwrap(), 3);
+    assert_eq!(b.counting_semaphore("s").drain_permits().unwrap(), 3);
 }
 
 fn counter_updates_from_several_threads_add_up(fixture: &Fixture) {

@@ -44,14 +44,18 @@ async fn waiting_for_a_missing_semaphore_warns_once() {
         let retries = Wait::Poll(Backoff::constant(BRIEFLY / 4));
         assert!(
             client
-                .semaphore("no wait")
+                .counting_semaphore("no wait")
                 .try_acquire()
                 .await
                 .optional()
                 .unwrap()
                 .is_none()
         );
-        client.semaphore("empty").try_set_permits(0).await.unwrap();
+        client
+            .counting_semaphore("empty")
+            .try_set_permits(0)
+            .await
+            .unwrap();
         for name in ["permits", "permits", "empty"] {
             let semaphore = client.permit_semaphore(name).wait(retries.clone());
             assert!(
@@ -64,7 +68,7 @@ async fn waiting_for_a_missing_semaphore_warns_once() {
             );
         }
         for name in ["counting", "counting", "empty"] {
-            let semaphore = client.semaphore(name).wait(retries.clone());
+            let semaphore = client.counting_semaphore(name).wait(retries.clone());
             assert!(
                 semaphore
                     .try_acquire_for(BRIEFLY)
@@ -269,12 +273,12 @@ async fn a_number_that_is_reported_as_free_warns_only_if_it_expires() {
     isolated_async(async {
         let (capture, client) = Capture::run(async |_| Client::memory()).await;
         client
-            .semaphore("lasting")
+            .counting_semaphore("lasting")
             .try_set_permits(1)
             .await
             .unwrap();
         client
-            .semaphore("expiring")
+            .counting_semaphore("expiring")
             .try_set_permits_with_ttl(1, Duration::from_secs(60))
             .await
             .unwrap();

@@ -11,17 +11,17 @@ use tokio::time::timeout;
 pub(super) async fn a_dropped_wait_acquires_nothing(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let semaphore = two.semaphore("s");
+    let semaphore = two.counting_semaphore("s");
     let gone = timeout(Duration::from_millis(50), semaphore.acquire()).await;
     assert!(gone.is_err(), "there is no permit");
     eventually("no state remains", async || {
         testing::stats(&two).left() == 0
     })
     .await;
-    one.semaphore("s").release().await.unwrap();
+    one.counting_semaphore("s").release().await.unwrap();
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(
-        one.semaphore("s")
+        one.counting_semaphore("s")
             .try_acquire()
             .await
             .optional()
@@ -34,18 +34,27 @@ pub(super) async fn a_dropped_release_still_releases(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     for _ in 0..10 {
-        assert!(one.semaphore("s").release().now_or_never().is_none());
+        assert!(
+            one.counting_semaphore("s")
+                .release()
+                .now_or_never()
+                .is_none()
+        );
     }
     let report = one.close().await;
     assert_eq!(report.unreleased, 0);
-    let free = two.semaphore("s").available_permits().await.unwrap();
+    let free = two
+        .counting_semaphore("s")
+        .available_permits()
+        .await
+        .unwrap();
     assert_eq!(free, 10);
 }
 
 pub(super) async fn random_cancellation_preserves_the_permit_count(kind: Kind) {
     const PERMITS: u32 = 3;
     let store = Backend::start(kind).await;
-    let semaphore = store.client().await.semaphore("s");
+    let semaphore = store.client().await.counting_semaphore("s");
     semaphore.try_set_permits(PERMITS).await.unwrap();
     let mut random = Random::seeded("random_cancellation_preserves_the_permit_count");
     let (mut workers, mut clients) = (TaskSet::default(), vec![]);
@@ -53,7 +62,10 @@ pub(super) async fn random_cancellation_preserves_the_permit_count(kind: Kind) {
     for _ in 0..3 {
         let client = store.client().await;
         for _ in 0..4 {
-            let (semaphore, mut random) = (client.semaphore("s"), Random::fixed(random.number()));
+            let (semaphore, mut random) = (
+                client.counting_semaphore("s"),
+                Random::fixed(random.number()),
+            );
             let (acquires, releases) = (acquires.clone(), releases.clone());
             workers.spawn(async move {
                 for _ in 0..15 {

@@ -17,10 +17,15 @@ async fn free(semaphore: &Semaphore) -> i64 {
 pub(super) async fn permits_are_set_once(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let semaphore = one.semaphore("s");
+    let semaphore = one.counting_semaphore("s");
     assert_eq!(free(&semaphore).await, 0);
     assert!(semaphore.try_set_permits(2).await.unwrap());
-    assert!(!two.semaphore("s").try_set_permits(9).await.unwrap());
+    assert!(
+        !two.counting_semaphore("s")
+            .try_set_permits(9)
+            .await
+            .unwrap()
+    );
     assert_eq!(free(&semaphore).await, 2);
     assert!(
         semaphore
@@ -31,14 +36,19 @@ pub(super) async fn permits_are_set_once(kind: Kind) {
             .is_some()
     );
     // A semaphore with no available permits is still initialized.
-    assert!(!two.semaphore("s").try_set_permits(2).await.unwrap());
+    assert!(
+        !two.counting_semaphore("s")
+            .try_set_permits(2)
+            .await
+            .unwrap()
+    );
     assert_eq!(free(&semaphore).await, 0);
 }
 
 /// Redisson: `RedissonSemaphoreTest` (`testTrySetPermits`).
 pub(super) async fn a_semaphore_with_a_ttl_expires(kind: Kind) {
     let store = Backend::start(kind).await;
-    let semaphore = store.client().await.semaphore("s");
+    let semaphore = store.client().await.counting_semaphore("s");
     assert!(semaphore.try_set_permits_with_ttl(3, LEASE).await.unwrap());
     assert_eq!(free(&semaphore).await, 3);
     eventually("the semaphore expires", async || {
@@ -51,7 +61,7 @@ pub(super) async fn a_semaphore_with_a_ttl_expires(kind: Kind) {
 /// Redisson: `RedissonSemaphoreTest` (`testAcquireWithoutSetPermits`).
 pub(super) async fn released_permits_can_be_acquired_without_initialization(kind: Kind) {
     let store = Backend::start(kind).await;
-    let semaphore = store.client().await.semaphore("s");
+    let semaphore = store.client().await.counting_semaphore("s");
     semaphore.release().await.unwrap();
     semaphore.release().await.unwrap();
     semaphore.acquire_many(2).await.unwrap();
@@ -62,7 +72,7 @@ pub(super) async fn released_permits_can_be_acquired_without_initialization(kind
 /// Redisson: `RedissonSemaphoreTest` (`testReleaseWithoutPermits`).
 pub(super) async fn a_release_initializes_a_missing_semaphore(kind: Kind) {
     let store = Backend::start(kind).await;
-    let semaphore = store.client().await.semaphore("s");
+    let semaphore = store.client().await.counting_semaphore("s");
     semaphore.release().await.unwrap();
     assert_eq!(free(&semaphore).await, 1);
     assert!(!semaphore.try_set_permits(5).await.unwrap());
@@ -71,7 +81,7 @@ pub(super) async fn a_release_initializes_a_missing_semaphore(kind: Kind) {
 /// Redisson: `RedissonSemaphoreTest` (`testReleaseAcquire`).
 pub(super) async fn available_permits_tracks_acquires_and_releases(kind: Kind) {
     let store = Backend::start(kind).await;
-    let semaphore = store.client().await.semaphore("s");
+    let semaphore = store.client().await.counting_semaphore("s");
     semaphore.try_set_permits(10).await.unwrap();
     semaphore.acquire().await.unwrap();
     assert_eq!(free(&semaphore).await, 9);
@@ -93,7 +103,7 @@ pub(super) async fn available_permits_tracks_acquires_and_releases(kind: Kind) {
 /// Redisson: `RedissonSemaphoreTest` (`testAddPermits`).
 pub(super) async fn added_permits_are_available_immediately(kind: Kind) {
     let store = Backend::start(kind).await;
-    let semaphore = store.client().await.semaphore("s");
+    let semaphore = store.client().await.counting_semaphore("s");
     semaphore.try_set_permits(10).await.unwrap();
     semaphore.acquire_many(10).await.unwrap();
     semaphore.add_permits(4).await.unwrap();
@@ -106,7 +116,7 @@ pub(super) async fn added_permits_are_available_immediately(kind: Kind) {
 /// Redisson: `RedissonSemaphoreTest` (`testReducePermits`).
 pub(super) async fn removing_permits_can_make_the_count_negative(kind: Kind) {
     let store = Backend::start(kind).await;
-    let semaphore = store.client().await.semaphore("s");
+    let semaphore = store.client().await.counting_semaphore("s");
     semaphore.try_set_permits(10).await.unwrap();
     semaphore.acquire_many(10).await.unwrap();
     semaphore.add_permits(-5).await.unwrap();
@@ -121,7 +131,7 @@ pub(super) async fn removing_permits_can_make_the_count_negative(kind: Kind) {
 /// Redisson: `RedissonSemaphoreTest` (`testDrainPermits`).
 pub(super) async fn drain_permits_acquires_all_available_permits(kind: Kind) {
     let store = Backend::start(kind).await;
-    let semaphore = store.client().await.semaphore("s");
+    let semaphore = store.client().await.counting_semaphore("s");
     assert_eq!(semaphore.drain_permits().await.unwrap(), 0);
     // Draining did not create the semaphore, so it can still be initialized.
     assert!(semaphore.try_set_permits(10).await.unwrap());
@@ -134,7 +144,7 @@ pub(super) async fn drain_permits_acquires_all_available_permits(kind: Kind) {
 /// Redisson: `RedissonSemaphoreTest` (`testReleaseIfExists`).
 pub(super) async fn release_if_exists_requires_an_existing_semaphore(kind: Kind) {
     let store = Backend::start(kind).await;
-    let semaphore = store.client().await.semaphore("s");
+    let semaphore = store.client().await.counting_semaphore("s");
     assert!(!semaphore.release_if_exists(1).await.unwrap());
     assert!(semaphore.try_set_permits(0).await.unwrap());
     assert!(semaphore.release_if_exists(1).await.unwrap());
@@ -144,7 +154,7 @@ pub(super) async fn release_if_exists_requires_an_existing_semaphore(kind: Kind)
 /// Redisson: `RedissonSemaphoreTest` (`testTrySetPermits`).
 pub(super) async fn a_deleted_semaphore_can_be_initialized_again(kind: Kind) {
     let store = Backend::start(kind).await;
-    let semaphore = store.client().await.semaphore("s");
+    let semaphore = store.client().await.counting_semaphore("s");
     assert!(!semaphore.delete().await.unwrap());
     semaphore.try_set_permits(3).await.unwrap();
     assert!(semaphore.delete().await.unwrap());
@@ -157,7 +167,7 @@ pub(super) async fn a_deleted_semaphore_can_be_initialized_again(kind: Kind) {
 pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let semaphore = client.semaphore("s");
+    let semaphore = client.counting_semaphore("s");
     let refused = |result: Result<(), Error>| {
         let error = result.expect_err("the input is invalid");
         assert!(matches!(error, Error::Config(_)), "{error:?}");
@@ -185,14 +195,14 @@ pub(super) async fn bad_input_is_rejected_before_any_request(kind: Kind) {
     refused(semaphore.try_set_permits(long).await.map(drop));
     let never = semaphore.try_set_permits_with_ttl(1, Duration::ZERO);
     refused(never.await.map(drop));
-    refused(client.semaphore("").release().await);
-    refused(client.semaphore("a{b").acquire().await);
+    refused(client.counting_semaphore("").release().await);
+    refused(client.counting_semaphore("a{b").acquire().await);
     assert_eq!(free(&semaphore).await, 0);
 }
 
 pub(super) async fn i32_max_permits_can_be_acquired_and_released(kind: Kind) {
     let store = Backend::start(kind).await;
-    let semaphore = store.client().await.semaphore("s");
+    let semaphore = store.client().await.counting_semaphore("s");
     semaphore.try_set_permits(MAX_PERMITS).await.unwrap();
     semaphore.acquire_many(MAX_PERMITS).await.unwrap();
     assert!(semaphore.try_acquire().await.optional().unwrap().is_none());
@@ -205,7 +215,10 @@ pub(super) async fn i32_max_permits_can_be_acquired_and_released(kind: Kind) {
 pub(super) async fn names_do_not_share_permits(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let (one, two) = (client.semaphore("{s}:1"), client.semaphore("{s}:2"));
+    let (one, two) = (
+        client.counting_semaphore("{s}:1"),
+        client.counting_semaphore("{s}:2"),
+    );
     one.try_set_permits(1).await.unwrap();
     two.try_set_permits(1).await.unwrap();
     assert!(one.try_acquire().await.optional().unwrap().is_some());
@@ -217,7 +230,7 @@ pub(super) async fn names_do_not_share_permits(kind: Kind) {
 pub(super) async fn a_non_integer_value_is_rejected_and_left_unchanged(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let semaphore = client.semaphore("s");
+    let semaphore = client.counting_semaphore("s");
     for text in ["abc", "1.5", " 7", "", "007", "9223372036854775808"] {
         store.set_string("s", text).await;
         let calls = [

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 
 /// Spawns a waiter for `permits` permits of `s` and returns once it is subscribed.
 async fn waiter(client: &Client, permits: u32) -> JoinHandle<()> {
-    let (before, semaphore) = (testing::stats(client).lines, client.semaphore("s"));
+    let (before, semaphore) = (testing::stats(client).lines, client.counting_semaphore("s"));
     let waiting = spawn(async move { semaphore.acquire_many(permits).await.unwrap() });
     eventually("the waiter is queued", async || {
         let seen = testing::stats(client);
@@ -40,7 +40,7 @@ fn assert_no_leaks(client: &Client) {
 pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let semaphore = one.semaphore("s");
+    let semaphore = one.counting_semaphore("s");
     semaphore.try_set_permits(1).await.unwrap();
     semaphore.acquire().await.unwrap();
     let waiting = waiter(&two, 1).await;
@@ -57,7 +57,7 @@ pub(super) async fn a_waiter_is_woken_by_a_release(kind: Kind) {
 pub(super) async fn a_waiter_for_several_permits_acquires_once_enough_are_available(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let semaphore = one.semaphore("s");
+    let semaphore = one.counting_semaphore("s");
     semaphore.try_set_permits(2).await.unwrap();
     let waiting = waiter(&two, 4).await;
     semaphore.release().await.unwrap();
@@ -72,7 +72,7 @@ pub(super) async fn a_waiter_for_several_permits_acquires_once_enough_are_availa
 pub(super) async fn adding_permits_wakes_a_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let semaphore = one.semaphore("s");
+    let semaphore = one.counting_semaphore("s");
     semaphore.try_set_permits(1).await.unwrap();
     let waiting = waiter(&two, 2).await;
     // This release notifies the waiter, but too few permits are available.
@@ -88,7 +88,12 @@ pub(super) async fn setting_permits_wakes_a_waiter(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     let waiting = waiter(&two, 1).await;
-    assert!(one.semaphore("s").try_set_permits(1).await.unwrap());
+    assert!(
+        one.counting_semaphore("s")
+            .try_set_permits(1)
+            .await
+            .unwrap()
+    );
     assert_notified(kind, &two, waiting).await;
 }
 
@@ -96,7 +101,7 @@ pub(super) async fn setting_permits_wakes_a_waiter(kind: Kind) {
 pub(super) async fn a_timed_acquire_times_out(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let semaphore = client.semaphore("s");
+    let semaphore = client.counting_semaphore("s");
     let (begun, wait) = (Instant::now(), busy_timeout(kind));
     assert!(
         semaphore
@@ -122,8 +127,8 @@ pub(super) async fn a_timed_acquire_times_out(kind: Kind) {
 pub(super) async fn try_acquire_for_acquires_permits_that_are_released_in_time(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let semaphore = one.semaphore("s");
-    let acquiring = two.semaphore("s");
+    let semaphore = one.counting_semaphore("s");
+    let acquiring = two.counting_semaphore("s");
     let waiting =
         spawn(async move { acquiring.try_acquire_many_for(4, 3 * HANG).await.optional() });
     eventually("the waiter subscribes", async || {
@@ -144,11 +149,11 @@ pub(super) async fn try_acquire_for_acquires_permits_that_are_released_in_time(k
 pub(super) async fn releasing_several_permits_wakes_several_waiters(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
-    let semaphore = one.semaphore("s");
+    let semaphore = one.counting_semaphore("s");
     for wanted in [&[1, 1, 1][..], &[2, 1], &[1, 2], &[3]] {
         let mut waiters = TaskSet::default();
         for &permits in wanted {
-            let semaphore = two.semaphore("s");
+            let semaphore = two.counting_semaphore("s");
             waiters.spawn(async move { semaphore.acquire_many(permits).await.unwrap() });
         }
         waiters_parked(&two).await;
@@ -166,7 +171,7 @@ pub(super) async fn a_waiter_for_one_permit_overtakes_a_waiter_for_several(kind:
     let (one, two) = store.clients().await;
     let more = waiter(&two, 3).await;
     let less = waiter(&two, 1).await;
-    let semaphore = one.semaphore("s");
+    let semaphore = one.counting_semaphore("s");
     semaphore.release().await.unwrap();
     assert_notified(kind, &two, less).await;
     semaphore.release_many(3).await.unwrap();
@@ -176,14 +181,14 @@ pub(super) async fn a_waiter_for_one_permit_overtakes_a_waiter_for_several(kind:
 /// Runs workers that acquire `takes(turn)` permits, and asserts that they never hold more than
 /// `permits` in total.
 async fn contend(store: &Backend, permits: u32, takes: fn(usize) -> u32) {
-    let first = store.client().await.semaphore("s");
+    let first = store.client().await.counting_semaphore("s");
     first.try_set_permits(permits).await.unwrap();
     let taken = Arc::new(AtomicU32::new(0));
     let mut workers = TaskSet::default();
     for _ in 0..4 {
         let client = store.client().await;
         for worker in 0..3 {
-            let (semaphore, taken) = (client.semaphore("s"), Arc::clone(&taken));
+            let (semaphore, taken) = (client.counting_semaphore("s"), Arc::clone(&taken));
             workers.spawn(async move {
                 for round in 0..4 {
                     let mine = takes(worker + round);
@@ -224,7 +229,7 @@ pub(super) async fn acquiring_all_permits_excludes_single_permit_holders(kind: K
 pub(super) async fn an_uncontended_acquire_never_subscribes(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let semaphore = client.semaphore("s");
+    let semaphore = client.counting_semaphore("s");
     semaphore.try_set_permits(1).await.unwrap();
     semaphore.acquire().await.unwrap();
     assert_no_leaks(&client);
@@ -235,7 +240,7 @@ pub(super) async fn an_uncontended_acquire_never_subscribes(kind: Kind) {
 pub(super) async fn close_aborts_the_clients_waiters(kind: Kind) {
     let store = Backend::start(kind).await;
     let client = store.client().await;
-    let semaphore = client.semaphore("s");
+    let semaphore = client.counting_semaphore("s");
     let waiting = spawn({
         let semaphore = semaphore.clone();
         async move { semaphore.acquire().await }

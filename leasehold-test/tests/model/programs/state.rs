@@ -12,7 +12,7 @@ pub(super) async fn change_number(
     primitive: Primitive,
     data: &Data,
 ) -> Result<String> {
-    let (semaphore, latch) = (client.semaphore(name), client.latch(name));
+    let (semaphore, latch) = (client.counting_semaphore(name), client.latch(name));
     let (counter, float) = (client.counter(name), client.float_counter(name));
     Ok(match (primitive, data.choice % 3) {
         (Primitive::Semaphore, 0) => semaphore.try_set_permits(2).await?.to_string(),
@@ -71,7 +71,10 @@ pub(super) async fn read(target: &Target, primitive: Primitive) -> Result<String
             let available = semaphore.available_permits().await?;
             format!("{available} of {}", semaphore.permits().await?)
         }
-        Primitive::Semaphore => format!("{}", client.semaphore(name).available_permits().await?),
+        Primitive::Semaphore => format!(
+            "{}",
+            client.counting_semaphore(name).available_permits().await?
+        ),
         Primitive::Latch => client.latch(name).count().await?.to_string(),
         Primitive::Counter => client.counter(name).load().await?.to_string(),
         Primitive::FloatCounter => client.float_counter(name).load().await?.to_string(),
@@ -105,7 +108,10 @@ pub(super) enum Removed {
 pub(super) async fn reset(target: &Target, primitive: Primitive, data: &Data) -> Result<Removed> {
     let Target { client, name, .. } = target;
     let (has_removed, what) = match primitive {
-        Primitive::Semaphore => (client.semaphore(name).delete().await?, Removed::Data),
+        Primitive::Semaphore => (
+            client.counting_semaphore(name).delete().await?,
+            Removed::Data,
+        ),
         Primitive::Latch => (client.latch(name).delete().await?, Removed::Data),
         Primitive::Counter => (client.counter(name).delete_if(..).await?, Removed::Data),
         Primitive::FloatCounter => {

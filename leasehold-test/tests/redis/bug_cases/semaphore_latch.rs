@@ -43,14 +43,14 @@ on_server! {
 async fn one_concurrent_try_set_permits_succeeds(backend: Backend) {
     let mut racers = TaskSet::default();
     for permits in 1..=10 {
-        let semaphore = backend.client().await.semaphore("s");
+        let semaphore = backend.client().await.counting_semaphore("s");
         racers.spawn(async move {
             let first = semaphore.try_set_permits(permits).await.unwrap();
             first.then_some(permits)
         });
     }
     let set: Vec<_> = racers.join_all().await.into_iter().flatten().collect();
-    let semaphore = backend.client().await.semaphore("s");
+    let semaphore = backend.client().await.counting_semaphore("s");
     let free = semaphore.available_permits().await.unwrap();
     assert_eq!(
         set.iter().map(|&one| i64::from(one)).collect::<Vec<_>>(),
@@ -66,7 +66,7 @@ async fn permit_counts_can_exceed_32_bits(server: Server) {
     server.query::<()>(&["SET", "s", "5000000000"]).await;
     let mut workers = TaskSet::default();
     for client in [&one, &two] {
-        let semaphore = client.semaphore("s");
+        let semaphore = client.counting_semaphore("s");
         workers.spawn(async move {
             for _ in 0..50 {
                 semaphore.acquire().await.unwrap();
@@ -75,7 +75,7 @@ async fn permit_counts_can_exceed_32_bits(server: Server) {
         });
     }
     workers.join_all().await;
-    let semaphore = one.semaphore("s");
+    let semaphore = one.counting_semaphore("s");
     assert_eq!(semaphore.available_permits().await.unwrap(), 5_000_000_000);
     semaphore.add_permits(i32::MAX).await.unwrap();
     let free = semaphore.available_permits().await.unwrap();
@@ -88,10 +88,10 @@ async fn permit_counts_can_exceed_32_bits(server: Server) {
 /// Report: <https://github.com/redisson/redisson/issues/3728>
 async fn a_semaphore_can_be_deleted_while_in_use(backend: Backend) {
     let (x, b) = backend.clients().await;
-    let semaphore = x.semaphore("s");
+    let semaphore = x.counting_semaphore("s");
     semaphore.try_set_permits(3).await.unwrap();
     semaphore.acquire_many(3).await.unwrap();
-    let waiting = b.semaphore("s");
+    let waiting = b.counting_semaphore("s");
     let waiting = spawn(async move { waiting.acquire().await.unwrap() });
     waiters_parked(&b).await;
     assert!(semaphore.delete().await.unwrap());
@@ -177,7 +177,7 @@ async fn reusing_a_latch_strands_no_waiter(backend: Backend) {
 /// Derived from Redisson's source; no public report is known.
 async fn unexpected_messages_do_not_complete_a_semaphore_or_latch_wait(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
-    let (semaphore, latch) = (client.semaphore("s"), client.latch("l"));
+    let (semaphore, latch) = (client.counting_semaphore("s"), client.latch("l"));
     latch.try_set(1).await.unwrap();
     let waiting = spawn(async move { tokio::join!(semaphore.acquire(), latch.wait()) });
     let subscribed = async || testing::stats(&client).live == 2;
@@ -190,7 +190,7 @@ async fn unexpected_messages_do_not_complete_a_semaphore_or_latch_wait(server: S
     }
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert!(!waiting.is_finished());
-    client.semaphore("s").release().await.unwrap();
+    client.counting_semaphore("s").release().await.unwrap();
     client.latch("l").count_down().await.unwrap();
     let (acquired, open): (Result<(), Error>, _) = timeout(HANG, waiting)
         .await
@@ -204,7 +204,7 @@ async fn unexpected_messages_do_not_complete_a_semaphore_or_latch_wait(server: S
 /// Related: <https://github.com/redis/redis/issues/8623>
 async fn semaphore_release_and_countdown_work_when_out_of_memory(server: Server) {
     let client = Client::connect(&server.url()).await.unwrap();
-    let (semaphore, latch) = (client.semaphore("s"), client.latch("l"));
+    let (semaphore, latch) = (client.counting_semaphore("s"), client.latch("l"));
     semaphore.try_set_permits(2).await.unwrap();
     latch.try_set(1).await.unwrap();
     semaphore.acquire().await.unwrap();

@@ -196,7 +196,7 @@ async fn primitives_without_a_lease_ignore_the_grace() {
     let server = Server::start().await;
     let client = connect(&server.url()).await;
     in_grace(client.mutex("x").try_lock().await.optional());
-    let semaphore = client.semaphore("s");
+    let semaphore = client.counting_semaphore("s");
     semaphore.try_set_permits(1).await.unwrap();
     assert!(semaphore.try_acquire().await.optional().unwrap().is_some());
     assert!(semaphore.try_acquire().await.optional().unwrap().is_none());

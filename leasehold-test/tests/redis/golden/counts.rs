@@ -47,7 +47,7 @@ async fn call(client: &Client, count: Count) -> String {
 async fn a_semaphore_is_an_integer_and_publishes_its_available_permits() {
     let (server, client) = start().await;
     let mut messages = server.subscribe("redisson_sc:{s}").await;
-    let semaphore = client.semaphore("s");
+    let semaphore = client.counting_semaphore("s");
     semaphore.release_many(3).await.unwrap();
     assert_eq!(value(&server, "s").await.unwrap(), "3");
     assert_eq!(messages.next().await, "3");

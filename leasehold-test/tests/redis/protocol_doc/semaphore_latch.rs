@@ -38,7 +38,7 @@ pub(crate) async fn run_semaphore(section: &Section) {
     example.finish();
 
     let fixture = Fixture::new().await;
-    let (ours, foreign) = (fixture.ours.semaphore("s"), &fixture.foreign);
+    let (ours, foreign) = (fixture.ours.counting_semaphore("s"), &fixture.foreign);
     assert!(ours.try_set_permits(2).await.unwrap());
     assert!(acquire(foreign, "s", "1").await);
     assert_eq!(ours.available_permits().await.unwrap(), 1);

@@ -135,7 +135,7 @@ async fn stored_counts_and_fencing_tokens_survive_an_upgrade_and_a_reboot() {
         let client = store.connect().await;
         assert_eq!(
             client
-                .semaphore("semaphore")
+                .counting_semaphore("semaphore")
                 .available_permits()
                 .await
                 .unwrap(),
