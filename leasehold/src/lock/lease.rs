@@ -255,8 +255,8 @@ impl Lease {
         }
     }
 
-    /// Returns how the lease ended, if it has. A loss takes precedence, because a MultiLock
-    /// releases its other members after one.
+    /// Returns how the lease ended, if it has. A loss takes precedence over the release of
+    /// a MultiLock's other members.
     pub(crate) fn end(&self) -> Option<End> {
         let loss = delegate!(self, holds => holds.loss()).map(End::Lost);
         loss.or_else(|| delegate!(self, holds => holds.end_reason()))

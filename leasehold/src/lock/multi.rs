@@ -366,8 +366,8 @@ impl Member {
 /// A guard that holds every lock of a [`MultiLock`](super::MultiLock) and releases them when
 /// dropped.
 ///
-/// If any lock is lost, the whole guard is lost: the remaining locks are released immediately, and
-/// the caller must stop the protected work. See [`Guard`](crate::guard::Guard) for the guarantees
+/// If any lock is lost, the whole guard is lost, and the caller must stop the protected work. The
+/// other locks stay held until the guard is released or dropped. See [`Guard`](crate::guard::Guard) for the guarantees
 /// of each lock.
 #[must_use = "the locks are released when the guard is dropped"]
 #[clippy::has_significant_drop]
@@ -499,8 +499,7 @@ impl MultiGuard {
     /// Consumes the guard without releasing the locks, and returns their names and hold IDs.
     ///
     /// Renewal stops and each lock expires independently, as with
-    /// [`Guard::forget`](crate::guard::Guard::forget). If one lock was lost earlier, the others
-    /// have already been released.
+    /// [`Guard::forget`](crate::guard::Guard::forget).
     #[must_use]
     pub fn forget(self) -> Vec<MultiHold> {
         self.owned.forget();

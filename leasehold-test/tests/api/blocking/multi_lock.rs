@@ -66,6 +66,7 @@ fn losing_one_member_loses_the_multi_lock(fixture: &Fixture) {
     fixture.remove(NAMES[3]);
     guard.lost();
     assert_eq!(guard.state(), LeaseState::Lost);
-    eventually("the other members are released", || held_count(&b) == 0);
+    assert_eq!(held_count(&b), NAMES.len() - 1);
     assert!(matches!(guard.release(), Err(Error::Lost(_))));
+    assert_eq!(held_count(&b), 0);
 }

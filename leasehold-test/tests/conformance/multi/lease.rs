@@ -14,7 +14,7 @@ fn is_lost(released: &leasehold::Result<()>) -> bool {
 }
 
 /// Redisson: `RedissonFasterMultiLockTest` (`testForceUnLock`).
-pub(super) async fn losing_one_member_loses_the_multi_lock_and_releases_the_rest(kind: Kind) {
+pub(super) async fn losing_one_member_loses_the_multi_lock_but_keeps_the_rest(kind: Kind) {
     let store = Backend::start(kind).await;
     let (one, two) = store.clients().await;
     for locks in variants(&one) {
@@ -24,14 +24,12 @@ pub(super) async fn losing_one_member_loses_the_multi_lock_and_releases_the_rest
         timeout(limit(kind, TTL / 3), guard.lost()).await.unwrap();
         assert_eq!(lease.state(), LeaseState::Lost);
         assert_eq!(lease.remaining(), Duration::ZERO);
-        // The other members are released before the guard is dropped.
-        eventually("the other members are released", async || {
-            held_count(&two).await == 0
-        })
-        .await;
-        let next = two.multi_lock(NAMES).try_lock().await.unwrap();
+        // The work may still use the other members, so they outlast their TTL.
+        sleep(TTL + TTL / 3).await;
+        assert_eq!(held_count(&two).await, NAMES.len() - 1);
         assert_lost_at_renewal(guard.release().await);
         assert_eq!(lease.state(), LeaseState::Lost);
+        let next = two.multi_lock(NAMES).try_lock().await.unwrap();
         assert!(next.is_held());
         next.release().await.unwrap();
     }

@@ -121,7 +121,7 @@ pub(super) async fn a_waiter_acquires_once_a_busy_member_of_any_kind_is_released
     assert_eq!(stats(&one).left(), 0);
 }
 
-pub(super) async fn losing_a_member_of_any_kind_loses_the_multi_lock_and_releases_the_rest(
+pub(super) async fn losing_a_member_of_any_kind_loses_the_multi_lock_but_keeps_the_rest(
     kind: Kind,
 ) {
     let store = Backend::start(kind).await;
@@ -132,13 +132,9 @@ pub(super) async fn losing_a_member_of_any_kind_loses_the_multi_lock_and_release
         store.remove(name).await;
         timeout(limit(kind, TTL / 3), guard.lost()).await.unwrap();
         assert_eq!(guard.lease().state(), LeaseState::Lost);
-        // The other members are released before the guard is dropped.
-        eventually("the other members are released", async || {
-            held_count(&two).await == 0
-        })
-        .await;
-        let next = locks.try_lock().await.expect("all members are free");
+        assert_eq!(held_count(&two).await, NAMES.len() - 1);
         assert_lost_at_renewal(guard.release().await);
+        let next = locks.try_lock().await.expect("all members are free");
         next.release().await.unwrap();
     }
 }

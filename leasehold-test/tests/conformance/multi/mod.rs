@@ -45,7 +45,7 @@ on_all_stores! {
     all_or_nothing::dropping_the_guard_releases_all_members,
     all_or_nothing::one_command_acquires_all_members_in_a_slot,
     all_or_nothing::members_on_different_stores_are_acquired_together,
-    lease::losing_one_member_loses_the_multi_lock_and_releases_the_rest,
+    lease::losing_one_member_loses_the_multi_lock_but_keeps_the_rest,
     lease::release_unlocks_all_members_even_if_one_is_lost,
     lease::all_members_are_renewed,
     lease::a_fixed_lease_expires_for_all_members,
@@ -60,7 +60,7 @@ on_all_stores! {
     mixed::members_of_every_kind_are_acquired_and_released,
     mixed::a_busy_member_of_any_kind_leaves_the_others_unlocked,
     mixed::a_waiter_acquires_once_a_busy_member_of_any_kind_is_released,
-    mixed::losing_a_member_of_any_kind_loses_the_multi_lock_and_releases_the_rest,
+    mixed::losing_a_member_of_any_kind_loses_the_multi_lock_but_keeps_the_rest,
     mixed::a_self_deadlock_is_rejected,
     mixed::opposite_orders_of_mixed_members_do_not_deadlock,
 }

@@ -4,45 +4,27 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tokio::sync::oneshot;
 
 use super::batches::{in_batches, release_all};
 use crate::engine::acquire::existing_hold::extend;
-use crate::engine::hold::Until;
 use crate::engine::hold::lease_set::LeaseSet;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::error::{Error, Result};
-use crate::sync::{Mutex, task};
 
-/// The holds of a MultiLock, in name order. If one is lost, a task releases the others.
+/// The holds of a MultiLock, in name order. If one is lost, the others stay held, because the work may still use them.
 pub(crate) struct MultiHolds {
-    holds: Arc<Mutex<Vec<OwnedHold>>>,
+    holds: Vec<OwnedHold>,
     leases: Arc<LeaseSet>,
-    /// Stops the task when it is dropped.
-    _task: oneshot::Sender<()>,
 }
 
 impl MultiHolds {
     pub(crate) fn new(holds: Vec<OwnedHold>) -> Self {
         let leases = holds.iter().map(|held| Arc::clone(held.hold())).collect();
-        let (stop, stopped) = oneshot::channel();
-        let this = Self {
+        Self {
             leases: LeaseSet::new(holds.len(), leases),
-            holds: Arc::new(Mutex::new(holds)),
-            _task: stop,
-        };
-        let holds = Arc::clone(&this.holds);
-        let leases = Arc::clone(&this.leases);
-        let future = async move {
-            tokio::select! {
-                _ = stopped => {}
-                () = leases.wait(Until::Lost) => drop(take(&holds)),
-            }
-        };
-        task::spawn(future.boxed());
-        this
+            holds,
+        }
     }
 
     pub(crate) fn leases(&self) -> &Arc<LeaseSet> {
@@ -59,8 +41,8 @@ impl MultiHolds {
         Box::pin(async move { self.release_except(OwnedHold::transfer).await })
     }
 
-    async fn release_except(self, keep: fn(&OwnedHold) -> bool) -> Result<bool> {
-        let (kept, others): (Vec<_>, Vec<_>) = take(&self.holds).into_iter().partition(keep);
+    async fn release_except(mut self, keep: fn(&OwnedHold) -> bool) -> Result<bool> {
+        let (kept, others): (Vec<_>, Vec<_>) = self.take().partition(keep);
         let results = release_all(others).await;
         if let Some(reason) = self.leases.loss() {
             return Err(reason.into());
@@ -72,8 +54,7 @@ impl MultiHolds {
 
     pub(crate) fn extend(&self, lease: Duration) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            let extensions =
-                Vec::from_iter(self.holds.lock().iter().map(|held| extend(held, lease)));
+            let extensions = Vec::from_iter(self.holds.iter().map(|held| extend(held, lease)));
             let result = in_batches(extensions).await.into_iter().collect();
             self.leases
                 .loss()
@@ -82,24 +63,22 @@ impl MultiHolds {
     }
 
     pub(crate) fn forget(self) {
-        take(&self.holds).iter().for_each(OwnedHold::forget);
+        self.holds.iter().for_each(OwnedHold::forget);
     }
 
     pub(crate) fn hold_files(&self) -> Result<Vec<File>> {
-        let holds = self.holds.lock();
-        let files = holds.iter().map(OwnedHold::hold_file);
+        let files = self.holds.iter().map(OwnedHold::hold_file);
         files.filter_map(Result::transpose).collect()
+    }
+
+    /// Takes the holds in reverse name order, so that a waiter for the first lock finds the others free.
+    fn take(&mut self) -> impl Iterator<Item = OwnedHold> {
+        self.holds.drain(..).rev()
     }
 }
 
 impl Drop for MultiHolds {
     fn drop(&mut self) {
-        drop(take(&self.holds));
+        self.take().for_each(drop);
     }
-}
-
-/// Takes the holds out, so that they are released after the mutex is unlocked. They are in reverse
-/// name order, so that a waiter for the first lock finds the others free.
-fn take(holds: &Mutex<Vec<OwnedHold>>) -> Vec<OwnedHold> {
-    holds.lock().drain(..).rev().collect()
 }
