@@ -503,3 +503,19 @@ async fn a_second_master_at_the_same_address_causes_a_warning() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_multi_lock_counts_once_in_the_wait_metric() {
+    isolated_async(async {
+        let (capture, ()) = Capture::run(async |_| {
+            let client = Client::memory();
+            let _held = client.mutex("d").lock().await.unwrap();
+            let locks = client.multi_lock(["a", "b", "c", "d"]).fenced();
+            assert!(locks.try_lock().await.optional().unwrap().is_none());
+            let _others = client.multi_lock(["a", "b"]).fenced().lock().await.unwrap();
+        })
+        .await;
+        assert_eq!(capture.metrics.samples("leasehold_wait_seconds").len(), 3);
+    })
+    .await;
+}

@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::model::{Name, Timestamp};
 use crate::telemetry::{AcquireOutcome, MetricLabel, Telemetry};
 
-fn outcome_of<E>(result: &Result<Option<Grant>, E>) -> AcquireOutcome {
+fn outcome_of<T, E>(result: &Result<Option<T>, E>) -> AcquireOutcome {
     match result {
         Ok(Some(_)) => AcquireOutcome::Held,
         Ok(None) => AcquireOutcome::Busy,
@@ -77,7 +77,17 @@ impl<'a> AcquireTimer<'a> {
         }
     }
 
-    pub(crate) fn finish<E>(mut self, result: &Result<Option<Grant>, E>) {
+    /// Returns `None` if the client is closed.
+    pub(in crate::engine) fn start_if_open(
+        shared: &'a Shared,
+        request: &AcquireRequest,
+        started: Timestamp,
+    ) -> Option<Self> {
+        let is_open = shared.shutdown.check().is_ok();
+        is_open.then(|| Self::start(shared, request, started))
+    }
+
+    pub(crate) fn finish<T, E>(mut self, result: &Result<Option<T>, E>) {
         self.outcome = outcome_of(result);
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::batches::MAX_LOCKS;
 use crate::engine::acquire::acquisition::AcquireError;
-use crate::engine::acquire::call::acquire_in_outage;
+use crate::engine::acquire::call::acquire_member;
 use crate::engine::release::owned_hold::OwnedHold;
 use crate::engine::spec::kind::Kind;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
@@ -66,7 +66,7 @@ impl Member {
         limit: WaitLimit,
         failing_for: Option<Duration>,
     ) -> Result<Option<Vec<OwnedHold>>, AcquireError> {
-        let grant = acquire_in_outage(&self.engine, &self.request, limit, failing_for).await?;
+        let grant = acquire_member(&self.engine, &self.request, limit, failing_for).await?;
         Ok(grant.map(|grant| std::iter::once(grant.hold).chain(grant.extra).collect()))
     }
 }

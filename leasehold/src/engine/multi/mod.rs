@@ -15,6 +15,7 @@ use self::acquisition::MultiAcquisition;
 pub(crate) use self::holds::MultiHolds;
 pub(crate) use self::member::Member;
 use super::acquire::acquisition::AcquireError;
+use super::acquire::trace::AcquireTimer;
 use super::context::sync_future::SyncFuture;
 use super::release::owned_hold::OwnedHold;
 use super::stall::Patience;
@@ -26,16 +27,24 @@ use crate::error::Result;
 /// The holds are in name order.
 pub(crate) fn acquire(members: Vec<Member>) -> SyncFuture<'static, Result<Option<Vec<OwnedHold>>>> {
     Box::pin(async move {
+        let timer = members.first().and_then(|first| {
+            let shared = &first.engine.shared;
+            AcquireTimer::start_if_open(shared, &first.request, shared.clock.now())
+        });
         let mut started = None;
-        loop {
+        let result = loop {
             let run = Preemptible::new(Patience::INITIAL, |caller| {
                 let acquisition = MultiAcquisition::new(members.clone(), caller, &mut started);
                 async move { acquire_all(acquisition?).await }
             });
             if let Some(result) = run.await {
-                return result;
+                break result;
             }
+        };
+        if let Some(timer) = timer {
+            timer.finish(&result);
         }
+        result
     })
 }
 
