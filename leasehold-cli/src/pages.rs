@@ -45,6 +45,10 @@ const EXPORTED: &[(&str, &str)] = &[
     ),
     ("LEASEHOLD_HOLD", "Set for CMD: the hold IDs, one per line"),
     (
+        "LEASEHOLD_READS",
+        "Set for CMD: the locks that enclosing runs hold as readers, one per line",
+    ),
+    (
         "LEASEHOLD_TOKEN",
         "Set for CMD: the fencing tokens, or the term of a leader",
     ),

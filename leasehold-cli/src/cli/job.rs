@@ -10,13 +10,14 @@ const WEEK_SECS: u64 = 7 * 24 * 3600;
 /// The lengths that [`duration`] gives a month and a year.
 pub(crate) const MONTH: Duration = Duration::from_secs(2_630_016);
 const YEAR: Duration = Duration::from_secs(31_557_600);
-const NOT_FOR_JOBS: [&str; 7] = [
+const NOT_FOR_JOBS: [&str; 8] = [
     "lease",
     "min_hold",
     "kind",
     "permits",
     "plain",
     "shared",
+    "prefer_readers",
     "prefer_writers",
 ];
 

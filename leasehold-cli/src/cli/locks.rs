@@ -44,9 +44,9 @@ pub(crate) struct Run {
 
     /// Make new shared runs wait while this one waits
     ///
-    /// Requires -x or --kind write. Without it, shared runs that keep overlapping delay this run
-    /// indefinitely. If leasehold is killed while it waits, they wait for up to 10s more.
-    #[arg(long, hide_short_help = true)]
+    /// Requires -x or --kind write. This is the default, but with the option, an ACL that prevents
+    /// it is an error. If leasehold is killed while it waits, they wait for up to 10s more.
+    #[arg(long, hide_short_help = true, conflicts_with = "prefer_readers")]
     pub(crate) prefer_writers: bool,
 
     #[command(flatten)]
@@ -286,6 +286,13 @@ pub(crate) struct LockArgs {
     /// --permits.
     #[arg(long, hide_short_help = true)]
     pub(crate) fenced: bool,
+
+    /// Let readers go first, even while a writer waits
+    ///
+    /// A reader passes every waiting writer, and a writer lets new readers in while it waits. Use it
+    /// to read on behalf of a holder that is not an enclosing `leasehold run`.
+    #[arg(long, hide_short_help = true)]
+    pub(crate) prefer_readers: bool,
 }
 
 // The key format option.

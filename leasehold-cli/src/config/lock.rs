@@ -29,7 +29,7 @@ pub(crate) struct LockSpec {
     pub(crate) kind: Kind,
     /// Whether each hold gets a fencing token.
     pub(crate) fenced: bool,
-    /// Whether new readers wait while a write lock is requested.
+    pub(crate) prefer_readers: bool,
     pub(crate) prefer_writers: bool,
 }
 
@@ -68,6 +68,11 @@ impl LockSpec {
         if args.format.plain && !mutex {
             return Err("--plain supports only --kind mutex".into());
         }
+        // Without a kind, `run` writes if the name is a read-write lock.
+        let has_kind = args.kind.is_some() || kind != Kind::Mutex(Wire::Redisson);
+        if args.prefer_readers && has_kind && !matches!(kind, Kind::Read | Kind::Write) {
+            return Err("--prefer-readers supports only read-write locks".into());
+        }
         if fenced && matches!(kind, Kind::Read | Kind::Permit(_)) {
             return Err("--fenced cannot be used with --kind read or --permits".into());
         }
@@ -78,6 +83,7 @@ impl LockSpec {
             names,
             kind,
             fenced,
+            prefer_readers: args.prefer_readers,
             prefer_writers: false,
         };
         Ok(locks)

@@ -124,6 +124,7 @@ impl Run {
                 names: vec![elect.name],
                 kind: Kind::Mutex(Wire::Redisson),
                 fenced: true,
+                prefer_readers: false,
                 prefer_writers: false,
             },
             mode: Mode::Elect(elect.value.unwrap_or_else(host_name)),

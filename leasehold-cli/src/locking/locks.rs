@@ -284,10 +284,20 @@ pub(crate) fn rw_lock(client: &Client, spec: &LockSpec, name: &str) -> RwLock {
     if spec.fenced {
         lock = lock.fenced();
     }
-    if spec.prefer_writers {
+    // A waiting writer waits for the enclosing run, which waits for this one.
+    let is_nested = spec.kind == Kind::Read && enclosing_reads().iter().any(|it| it == name);
+    if spec.prefer_readers || is_nested {
+        lock = lock.prefer_readers();
+    } else if spec.prefer_writers {
         lock = lock.prefer_writers();
     }
     lock
+}
+
+/// Returns the names that the enclosing runs hold as readers.
+pub(crate) fn enclosing_reads() -> Vec<String> {
+    let names = std::env::var("LEASEHOLD_READS").unwrap_or_default();
+    names.lines().map(str::to_owned).collect()
 }
 
 /// Adopts a hold that `acquire` or `run` created, detecting the kind of lock.

@@ -7,7 +7,8 @@ use crate::support::{Fixture, Process, ProcessOutput, SHORT_WAIT, alive, eventua
 on_each_store![
     the_same_arguments_have_the_same_outcome,
     a_waiter_acquires_the_lock_after_a_holder_of_the_other_mode,
-    a_run_that_prefers_writers_makes_new_shared_runs_wait,
+    a_waiting_run_makes_new_shared_runs_wait,
+    a_nested_shared_run_passes_a_waiting_one,
     shared_and_exclusive_runs_never_overlap,
     several_locks_may_be_held_in_different_modes,
     an_explicit_kind_still_rejects_the_other_kind,
@@ -136,17 +137,45 @@ fn a_waiter_acquires_the_lock_after_a_holder_of_the_other_mode(fixture: &Fixture
     }
 }
 
-fn a_run_that_prefers_writers_makes_new_shared_runs_wait(fixture: &Fixture) {
-    for options in [&["-x"][..], &["--kind", "write"]] {
+fn a_waiting_run_makes_new_shared_runs_wait(fixture: &Fixture) {
+    for options in [
+        &[][..],
+        &["-x"],
+        &["--kind", "write"],
+        &["-x", "--prefer-writers"],
+    ] {
         let reader = fixture.exec(&["acquire", "job", "--kind", "read", "--lease", "1h"]);
-        let writer = fixture.run(&[options, &["--prefer-writers"]].concat(), "true");
+        let writer = fixture.run(options, "true");
         eventually("a new shared run is refused", || {
             fixture.run(&["-s", "-n"], "true").wait().code == 75
         });
+        assert_eq!(
+            fixture
+                .run(&["-s", "-n", "--prefer-readers"], "true")
+                .wait()
+                .code,
+            0
+        );
         fixture.exec(&["release", "job", "--hold", reader.stdout.trim()]);
         let result = writer.wait();
         assert_eq!(result.code, 0, "{options:?}: {result:?}");
         assert_eq!(fixture.run(&["-s", "-n"], "true").wait().code, 0);
+    }
+}
+
+fn a_nested_shared_run_passes_a_waiting_one(fixture: &Fixture) {
+    let leasehold = env!("CARGO_BIN_EXE_leasehold");
+    let nested = format!("{leasehold} run other -- {leasehold} run -s -n job -- true");
+    let script = format!("echo > started; until test -e go; do sleep 0.02; done; {nested}");
+    let reader = fixture.run(&["-s"], &script);
+    fixture.wait_for_file("started");
+    let writer = fixture.run(&["-x"], "true");
+    eventually("a new shared run is refused", || {
+        fixture.run(&["-s", "-n"], "true").wait().code == 75
+    });
+    std::fs::write(fixture.file("go"), "").unwrap();
+    for result in [reader.wait(), writer.wait()] {
+        assert_eq!(result.code, 0, "{result:?}");
     }
 }
 

@@ -87,7 +87,8 @@ impl Waiter {
             }
             // A release would notify the other readers.
             Self::Read => lock.read().await.map(|guard| drop(guard.forget())),
-            Self::Write => lock.write().await?.release().await,
+            // A writer with preference also refreshes its intent.
+            Self::Write => lock.prefer_readers().write().await?.release().await,
             Self::Permit => {
                 let permits = client.permit_semaphore("x");
                 permits.acquire().await?.release().await

@@ -21,7 +21,7 @@ async fn a_grant_to_a_sibling_leaves_no_intent_of_a_canceled_writer() {
 
     let has_intent = Trigger::matching(|words| words.iter().any(|word| word == INTENTS));
     let stalled = proxy.inject(has_intent, Point::AfterExecution, Action::Stall);
-    let sibling = spawn(async move { lock.write().await });
+    let sibling = spawn(async move { lock.prefer_readers().write().await });
     eventually("the sibling has sent", async || stalled.has_fired()).await;
     canceled.abort();
     assert!(canceled.await.is_err());

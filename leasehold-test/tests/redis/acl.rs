@@ -433,6 +433,37 @@ async fn the_documented_acl_allows_writer_preference_and_upgrades() {
 }
 
 #[tokio::test]
+async fn a_writer_waits_without_preference_if_the_acl_denies_that() {
+    for rule in [
+        &["-zadd"][..],
+        &["-zcard"],
+        &["-time"],
+        &["resetkeys", "~app:*", "~leasehold:*"],
+    ] {
+        let server = Server::start().await;
+        let mut raw = server.connection().await;
+        let user = [&manual_user(&mut raw).await, rule].concat();
+        query::<()>(&mut raw, &user).await;
+        let admin = Client::connect(&format!("redis://127.0.0.1:{}/2", server.port()))
+            .await
+            .unwrap();
+        let reader = admin.rw_lock("app:m").read().await.unwrap();
+        let client = client(&server).await.unwrap();
+        let explicit = client.rw_lock("m").prefer_writers().write().await;
+        assert!(
+            matches!(explicit, Err(Error::Refused(Refusal::Permission(_)))),
+            "{rule:?}: {explicit:?}"
+        );
+        let lock = client.rw_lock("m");
+        let writer = spawn(async move { lock.write().await });
+        leasehold_test::waiters_parked(&client).await;
+        reader.release().await.unwrap();
+        let writer = timeout(HANG, writer).await.unwrap().unwrap().unwrap();
+        writer.release().await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn the_documented_acl_supports_values() {
     let server = Server::start().await;
     let mut raw = server.connection().await;

@@ -219,7 +219,13 @@ impl RwLock {
         /// Sets whether waiters subscribe to release notifications (the default) or poll.
         pub fn wait(..);
 
-        /// Makes new readers wait while a writer of this handle is waiting.
+        /// Lets readers go first, even while a writer is waiting.
+        ///
+        /// See the async [`prefer_readers`](crate::RwLock::prefer_readers).
+        #[doc(alias = "read_preferring")]
+        pub fn prefer_readers(..);
+
+        /// Makes new readers wait while a writer of this handle is waiting. This is the default.
         ///
         /// See the async [`prefer_writers`](crate::RwLock::prefer_writers).
         #[doc(alias = "write_preferring")]

@@ -56,6 +56,7 @@ pub(crate) use election::succession;
 pub(crate) use hold::client_record::client_info;
 pub(crate) use hold::lease_set::LeaseSet;
 pub(crate) use hold::scope::Holds;
+pub(crate) use hold::scope::is_enclosed;
 pub(crate) use hold::{Hold, Until};
 pub(crate) use job::recorder::Recorder;
 #[cfg(feature = "blocking")]

@@ -22,8 +22,8 @@
 /// | Keys `{app:*}:*`, `GETEX`, `SET`, `TIME` | [Jobs](crate::manual::jobs) fail |
 /// | Keys `{app:*}:leasehold_runs`, which `{app:*}:*` includes | Jobs run, but record no outcomes and repeat or resume no run. With `attempts`, they log a warning. Their `status` and `reset` fail |
 /// | Keys `{app:*}:leasehold_seen`, which `{app:*}:*` includes | Without `INFO`, a job's loop takes each reconnect for a restart, and so can undo a reset |
-/// | Keys `{app:*}:*`, `SET` | Read locks of a `RwLock` fail; write locks without preference still work |
-/// | Keys `{app:*}:*`, `TIME`, sorted set commands | Waiting for a write lock with preference fails |
+/// | Keys `{app:*}:*`, `SET` | Read locks of a `RwLock` fail; write locks still work |
+/// | Keys `{app:*}:*`, `TIME`, sorted set commands | A waiting writer has no preference, and fails if it has set `prefer_writers` |
 /// | Keys `{app:*}:*`, `GET`, `SET`, `TIME`, `INCRBY`, `DECRBY`, sorted set commands | Permit semaphores fail |
 /// | Keys `redisson_lock_queue:*`, `redisson_lock_timeout:*` and `leasehold_waiting:*`, `TIME`, list and sorted set commands | Fair mutexes fail |
 /// | `GET`, `GETEX`, `SET` | The plain key format fails |

@@ -48,7 +48,7 @@ pub use leadership::Leadership;
 pub use lease::Lease;
 pub use multi::{Member, MultiGuard, MultiHold, MultiLock};
 pub use mutex::Mutex;
-pub(crate) use options::LeaseMode;
+pub(crate) use options::{LeaseMode, Preference};
 pub use outcome::WorkOutcome;
 pub use permit_semaphore::PermitSemaphore;
 pub(crate) use proved::ProvedSend;

@@ -40,8 +40,8 @@ pub(crate) struct LockOptions {
     pub(crate) polling: Option<Backoff>,
     /// How long a fair mutex's waiter keeps its queue position without a heartbeat.
     pub(super) waiter_ttl: Duration,
-    /// Whether a waiting writer makes new readers wait.
-    pub(crate) prefer_writers: bool,
+    /// The side that goes first when a writer waits for readers. `None` prefers writers if the ACL allows that.
+    pub(crate) preference: Option<Preference>,
     pub(crate) owner: Option<Owner>,
     pub(crate) fenced: bool,
     pub(crate) token_ttl: Option<Duration>,
@@ -56,6 +56,12 @@ pub(crate) enum LeaseMode {
     Renewed(Duration),
     /// Renewed with the client's default TTL.
     Default(Duration),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Preference {
+    Readers,
+    Writers,
 }
 
 impl LockOptions {
@@ -75,7 +81,7 @@ impl LockOptions {
             outage: engine::DEFAULT_OUTAGE,
             polling: None,
             waiter_ttl: Duration::from_secs(5),
-            prefer_writers: false,
+            preference: None,
             owner: None,
             fenced: false,
             token_ttl: None,
@@ -266,10 +272,19 @@ impl LockOptions {
         request.settings.metric_label = self.metric_label;
         request.polling = self.polling.clone();
         request.owner = self.owner.clone();
-        if kind == Kind::Fair {
-            request.waiter_ttl = Some(self.checked_waiter_ttl()?);
-        } else if kind == Kind::Write && self.prefer_writers {
-            request.waiter_ttl = Some(WaiterTtl::new(WRITE_INTENT_TTL)?);
+        let prefers_readers = self.preference == Some(Preference::Readers);
+        match kind {
+            Kind::Fair => request.waiter_ttl = Some(self.checked_waiter_ttl()?),
+            Kind::Write if !prefers_readers => {
+                request.waiter_ttl = Some(WaiterTtl::new(WRITE_INTENT_TTL)?);
+                request.is_intent_optional = self.preference.is_none();
+            }
+            // A waiting writer waits for the enclosing read, which waits for this one.
+            Kind::Read => {
+                request.settings.passes_writers =
+                    prefers_readers || engine::is_enclosed(&request.name);
+            }
+            _ => {}
         }
         engine::warn_of_shared_key(&self.engine, &request);
         Ok(request)

@@ -26,8 +26,7 @@ use crate::op::Inspected;
 /// # When not to use it
 ///
 /// A [`Mutex`](crate::Mutex) is cheaper if most callers write, or if a read takes no longer than
-/// acquiring the lock. Continuously overlapping readers starve writers, unless you set
-/// [`prefer_writers`](Self::prefer_writers). Never use the same name for a read-write lock and
+/// acquiring the lock. Never use the same name for a read-write lock and
 /// another kind of lock: each rejects the other's key.
 ///
 /// # Lease
@@ -42,13 +41,17 @@ use crate::op::Inspected;
 /// holding a read lock, or the reverse. Use [`reenter`] to get another guard, [`downgrade`] to
 /// turn a write guard into a read guard, or [`try_upgrade`] to write as the sole reader.
 ///
+/// A second read lock can also deadlock, as in tokio: it waits behind a waiting writer, which waits for
+/// the first. That does not happen within the work of [`with_read`](Self::with_read), `run` or
+/// `while_held`, or on a handle with [`prefer_readers`](Self::prefer_readers).
+///
 /// Handles with the same [`owner`](Self::owner) can re-enter in either mode, and can acquire a read
 /// lock while holding the write lock.
 ///
 /// # Fairness
 ///
-/// New readers can join existing readers even while a writer is waiting, unless that writer has set
-/// [`prefer_writers`](Self::prefer_writers). Writers within one client are served in FIFO order.
+/// New readers wait [while a writer is waiting](Self::prefer_writers), so overlapping readers cannot
+/// starve it. Writers within one client are served in FIFO order.
 /// Releasing the write lock notifies all waiters, and the waiting readers then acquire the lock
 /// together unless another writer acquires it first. The writers of different clients
 /// [take turns](crate::manual::choosing#waiting-and-fairness).
@@ -56,8 +59,7 @@ use crate::op::Inspected;
 /// # Cost
 ///
 /// A read lock takes as many commands as a mutex and somewhat more work on the server. It is
-/// worthwhile for many long-running readers, with idle periods in which a writer can acquire the
-/// lock.
+/// worthwhile for many long-running readers.
 ///
 /// # Examples
 ///
@@ -281,20 +283,28 @@ impl RwLock {
         /// Sets whether waiters subscribe to release notifications (the default) or poll.
         pub fn wait(..);
 
-        /// Makes new readers wait while a writer of this handle is waiting.
+        /// Lets readers go first, even while a writer is waiting.
         ///
-        /// The current readers finish, and then a writer acquires the lock. Only writers need this
-        /// setting: it applies to the readers of every handle and client, except those of
-        /// Redisson. Those can still starve the writer, but mutual exclusion holds.
+        /// A read of this handle passes every waiting writer. A write of this handle lets new readers in
+        /// while it waits. Overlapping readers can then starve writers.
+        ///
+        /// Use this for a read that one service makes on behalf of another, which already holds a read lock.
+        /// That read would otherwise deadlock with a waiting writer.
+        #[doc(alias = "read_preferring")]
+        pub fn prefer_readers(..);
+
+        /// Makes new readers wait while a writer of this handle is waiting. This is the default.
+        ///
+        /// The only difference is an ACL that lacks the [permissions](crate::Refusal) for it. By default, the
+        /// writer then logs a warning and waits without preference. With this setting, it fails.
+        ///
+        /// The current readers finish, and then a writer acquires the lock. Redisson's readers, and those with
+        /// [`prefer_readers`](Self::prefer_readers), can still starve the writer, but mutual exclusion holds.
         /// [`try_write`](Self::try_write) does not wait, so it blocks nobody.
         ///
         /// A writer that times out or is canceled unblocks the readers at once, unless another
         /// client's writer is waiting too. One that crashes, or whose future is no longer polled,
         /// blocks them for 5 seconds, or for at most 10 if another writer gives up meanwhile.
-        ///
-        /// **A task that holds a read lock must not acquire a second one**, because that would wait
-        /// for the writer, which waits for the first. Use [`reenter`](crate::guard::Guard::reenter)
-        /// or an [`owner`](Self::owner) for nested reads.
         ///
         /// The preference ends when a writer acquires the lock. After its release, the waiting
         /// readers and writers compete on equal terms, so constant writers do not lock readers out.
@@ -313,10 +323,10 @@ impl RwLock {
         /// # #[tokio::main(flavor = "current_thread")]
         /// # async fn main() -> leasehold::Result<()> {
         /// let client = leasehold::Client::memory();
-        /// let prices = client.rw_lock("lock:prices").prefer_writers();
+        /// let prices = client.rw_lock("lock:prices");
         /// let reader = prices.read().await?;
         /// let (writer, released) = tokio::join!(prices.write(), async {
-        ///     assert!(matches!(prices.try_read().await, Err(leasehold::Error::Busy))); // the writer is waiting
+        ///     assert!(prices.try_read().await.is_err()); // the writer is waiting
         ///     reader.release().await
         /// });
         /// released?;

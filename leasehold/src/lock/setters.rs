@@ -46,7 +46,13 @@ macro_rules! setters {
     (@prefer_writers $(#[$attr:meta])*) => {
         $(#[$attr])*
         pub fn prefer_writers(self) -> Self {
-            self.configure(|options| options.prefer_writers = true)
+            self.configure(|options| options.preference = Some($crate::lock::Preference::Writers))
+        }
+    };
+    (@prefer_readers $(#[$attr:meta])*) => {
+        $(#[$attr])*
+        pub fn prefer_readers(self) -> Self {
+            self.configure(|options| options.preference = Some($crate::lock::Preference::Readers))
         }
     };
     (@owner $(#[$attr:meta])*) => {

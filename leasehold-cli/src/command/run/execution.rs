@@ -19,11 +19,11 @@ use self::state::{Ending, HoldState, Supervision};
 use self::stop::StopRequests;
 use super::held_locks::HeldLocks;
 use super::scheduled_run;
-use crate::config::{JobSpec, Mode, Run, StoreConfig};
+use crate::config::{JobSpec, Kind, Mode, Run, StoreConfig};
 use crate::error::CommandError;
 use crate::exit::Exit;
 use crate::locking::cleanup::{Cleanup, OnStop, Stop};
-use crate::locking::locks::AnyGuard;
+use crate::locking::locks::{AnyGuard, enclosing_reads};
 use crate::output::stderr::NonBlocking;
 use crate::output::{format_duration, print_stderr, quoted};
 use crate::signals::{Signals, is_forwarded};
@@ -408,6 +408,10 @@ impl Execution<'_> {
                 lines(tokens).filter(|tokens| !tokens.is_empty()),
             ),
         ];
+        if self.task.locks.kind == Kind::Read {
+            let reads = [enclosing_reads(), self.task.locks.sorted_names()].concat();
+            environment.push(("LEASEHOLD_READS", lines(reads)));
+        }
         if let AnyGuard::Job(_, Some(run)) = self.guard {
             environment.extend(scheduled_run::environment(run));
         }

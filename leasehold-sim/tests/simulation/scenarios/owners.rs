@@ -202,7 +202,9 @@ fn a_preference_ends_with_its_writer() {
         let _reader = app.client.rw_lock("x").read().await.unwrap();
         let lock = app.client.rw_lock("x").owner(&owner);
         let preferring = lock.clone().prefer_writers();
-        let _waiting = app.host.spawn(async move { lock.write().await });
+        let _waiting = app
+            .host
+            .spawn(async move { lock.prefer_readers().write().await });
         assert!(
             preferring
                 .try_write_for(secs(1))

@@ -298,9 +298,9 @@ async fn read_or_write(caller: &Caller<'_>, name: &str) -> Result<Option<Held>> 
     let lock = worker.client().rw_lock(name).ttl(worker.plan().any_ttl());
     let lock = if one_in(3) {
         caller.set_role(Role::PreferredWriter);
-        lock.prefer_writers()
-    } else {
         lock
+    } else {
+        lock.prefer_readers()
     };
     let converts = one_in(4);
     if one_in(3) {

@@ -206,8 +206,8 @@ impl Round<'_> {
         let client = self.worker.client();
         let ttl = self.worker.plan().any_ttl();
         let mut rw_lock = client.rw_lock(&self.name).owner(owner).ttl(ttl);
-        if one_in(3) {
-            rw_lock = rw_lock.prefer_writers();
+        if !one_in(3) {
+            rw_lock = rw_lock.prefer_readers();
         }
         let member = match mode {
             Mode::Mutex => client.mutex(&self.name).owner(owner).ttl(ttl).into(),

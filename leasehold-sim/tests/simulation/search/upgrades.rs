@@ -41,8 +41,8 @@ pub(super) async fn cycle(worker: &Worker, owner: &Owner) {
 }
 
 async fn wait_as_writer(worker: &Worker, name: &str, mut lock: RwLock) {
-    if !one_in(4) {
-        lock = lock.prefer_writers();
+    if one_in(4) {
+        lock = lock.prefer_readers();
     }
     for _ in 0..3 {
         pause().await;

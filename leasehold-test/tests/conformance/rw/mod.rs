@@ -37,6 +37,7 @@ on_all_stores! {
     preference::only_a_writer_with_preference_gets_past_overlapping_readers,
     preference::readers_get_in_between_constant_writers,
     preference::a_waiting_writer_goes_before_new_readers,
+    preference::a_nested_read_passes_a_waiting_writer,
     preference::short_waits_do_not_keep_a_dead_writers_intent,
     preference::a_live_writer_keeps_its_intent_and_a_dead_one_loses_it,
     preference::the_last_canceled_writer_wakes_the_readers,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::testing::stats;
-use leasehold::{Backoff, Client, OptionalExtension, RwLock, Wait, WriteGuard};
+use leasehold::{Backoff, Client, Member, MultiLock, OptionalExtension, RwLock, Wait, WriteGuard};
 use leasehold_test::time::ROUNDING;
 use leasehold_test::{
     Backend, Kind, LONG, WAIT, eventually, flush_retries, limit, spawn, step, waiters_parked,
@@ -29,7 +29,7 @@ async fn until_readers_are_blocked(client: &Client) {
 
 /// Starts a writer with preference, and returns once it waits for a notification.
 async fn waiting_writer(client: &Client) -> JoinHandle<WriteGuard> {
-    let lock = client.rw_lock("m").prefer_writers();
+    let lock = client.rw_lock("m");
     let writer = spawn(async move { lock.write().await.unwrap() });
     waiters_parked(client).await;
     until_readers_are_blocked(client).await;
@@ -64,6 +64,7 @@ pub(super) async fn only_a_writer_with_preference_gets_past_overlapping_readers(
     };
     assert!(
         two.rw_lock("m")
+            .prefer_readers()
             .try_write_for(wait)
             .await
             .optional()
@@ -80,7 +81,7 @@ pub(super) async fn only_a_writer_with_preference_gets_past_overlapping_readers(
         let is_read = async || lock.is_read_locked().await.unwrap();
         eventually("the readers are back", is_read).await;
         let begun = Instant::now();
-        let writer = lock.prefer_writers().write().await.unwrap();
+        let writer = lock.write().await.unwrap();
         assert!(begun.elapsed() < limit(kind, 3 * WORK));
         writer.release().await.unwrap();
     }
@@ -119,7 +120,7 @@ pub(super) async fn a_waiting_writer_goes_before_new_readers(kind: Kind) {
     let (one, two) = store.clients().await;
     let first = one.rw_lock("m").read().await.unwrap();
     // A writer without preference must not keep the other from recording its intent.
-    let lock = two.rw_lock("m");
+    let lock = two.rw_lock("m").prefer_readers();
     let plain = spawn(async move { lock.write().await.map(drop) });
     waiters_parked(&two).await;
     let writer = waiting_writer(&two).await;
@@ -253,4 +254,30 @@ pub(super) async fn short_waits_do_not_keep_a_dead_writers_intent(kind: Kind) {
         admits_readers(&one).await
     })
     .await;
+}
+
+pub(super) async fn a_nested_read_passes_a_waiting_writer(kind: Kind) {
+    let store = Backend::start(kind).await;
+    let (one, two) = store.clients().await;
+    let lock = one.rw_lock("m");
+    let outer = lock.read().await.unwrap();
+    let writer = waiting_writer(&two).await;
+    let on_behalf = two.rw_lock("m").prefer_readers().try_read().await.unwrap();
+    on_behalf.release().await.unwrap();
+    let nested = async |_| {
+        let member = MultiLock::of([Member::Read(two.rw_lock("m"))]);
+        member.lock().await?.release().await?;
+        lock.with_read(async |_| ()).await
+    };
+    step("the nested reads", outer.run(nested))
+        .await
+        .into_result()
+        .unwrap()
+        .unwrap();
+    step("the writer", writer)
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
 }

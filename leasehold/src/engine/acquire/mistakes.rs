@@ -10,6 +10,7 @@ use crate::engine::state::Engine;
 use crate::model::Name;
 use crate::op::permit::{Inspect, Keys};
 use crate::store::RequestOptions;
+use crate::telemetry::config_warning;
 
 fn warn(shared: &Shared, event: &'static str, name: &Name, message: &str) {
     if shared.repeats.is_first((event, name)) {
@@ -24,6 +25,15 @@ pub(super) fn warn_of_missing_semaphore(shared: &Shared, request: &AcquireReques
     };
     let message = format!("waiting for a semaphore that does not exist; {fix}");
     warn(shared, "semaphore_missing", &request.name, &message);
+}
+
+pub(super) fn warn_of_denied_intent(shared: &Shared) {
+    if shared.repeats.is_first("intent_denied") {
+        config_warning(
+            "the ACL does not let a writer announce that it waits, so readers can starve it; grant the \
+             permissions for writer preference, or set `prefer_readers`",
+        );
+    }
 }
 
 pub(in crate::engine) fn warn_of_expiring_number(shared: &Shared, name: &Name) {
@@ -46,10 +56,7 @@ pub(in crate::engine) fn check_self_deadlock(
             "waiting to write while an enclosing call reads, which cannot succeed; remove the \
              inner call, or use the read guard's `try_upgrade`"
         }
-        (Kind::Read, Some(Kind::Read)) => {
-            "waiting to read behind a writer that waits for an enclosing call, so neither can \
-             continue; remove the inner call, or give both handles the same `owner`"
-        }
+        (Kind::Read, Some(Kind::Read)) => return,
         _ => {
             "waiting for a lock that an enclosing call holds, which cannot succeed; remove the \
              inner call, or give both handles the same `owner` if the lock can be reentrant"

@@ -55,6 +55,11 @@ pub(in crate::engine) fn enclosing_holds() -> Vec<Arc<Hold>> {
     holds.filter(|hold| !hold.has_ended()).collect()
 }
 
+/// Returns `true` if an enclosing scope has a hold of this name, on any client.
+pub(crate) fn is_enclosed(name: &Name) -> bool {
+    enclosing_holds().iter().any(|hold| hold.name() == name)
+}
+
 /// Returns the kind of each hold that the enclosing scopes have on a lock of this client.
 pub(in crate::engine) fn enclosing_kinds(shared: &Shared, name: &Name) -> Vec<Kind> {
     let mut holds = enclosing_holds();

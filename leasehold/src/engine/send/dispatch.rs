@@ -94,7 +94,10 @@ pub(crate) fn acquire(
             store.submit(op, options)
         }
         Kind::Read => {
-            let op = rw::Read::new(name, hold, (count, ttl), args.parent_write_hold);
+            let mut op = rw::Read::new(name, hold, (count, ttl), args.parent_write_hold);
+            if spec.settings.passes_writers {
+                op = op.passing_writers();
+            }
             store.submit(op, options)
         }
         Kind::Write => acquire_write(store, exclusive(name, hold), args, options),

@@ -22,6 +22,8 @@ pub(crate) struct HoldSettings {
     pub(crate) token_ttl: Option<Ttl>,
     /// For a permit semaphore, the total with which to create it if it is missing.
     pub(crate) size: Option<NonZeroU64>,
+    /// A new reader does not wait behind waiting writers.
+    pub(crate) passes_writers: bool,
     /// No work of a caller depends on the hold, so it need not wait for the end of a pause.
     pub(crate) guards_no_work: bool,
     /// The lock belongs to an election or a job, for which long waits and holds are normal.

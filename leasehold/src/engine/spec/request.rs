@@ -25,6 +25,8 @@ pub(crate) struct AcquireRequest {
     /// For a fair lock, how long the waiter's queue entry outlives its last heartbeat. For a writer
     /// with preference, how long its intent outlives its last request.
     pub(crate) waiter_ttl: Option<WaiterTtl>,
+    /// A writer waits without an intent if the ACL denies that.
+    pub(crate) is_intent_optional: bool,
     /// For a mutex, whether to read its value and record its holder.
     pub(crate) value: Option<ValueSettings>,
     /// Makes the lock reentrant for this owner.
@@ -48,6 +50,7 @@ impl AcquireRequest {
             settings: HoldSettings::default(),
             polling: None,
             waiter_ttl: None,
+            is_intent_optional: false,
             value: None,
             owner: None,
             extra_locks: vec![],
