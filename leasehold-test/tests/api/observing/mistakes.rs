@@ -148,7 +148,7 @@ async fn a_wait_within_the_locks_own_scope_warns_once() {
                     .is_none()
             );
             drop(rw.read().await.unwrap());
-            hangs(capture, mutex.lock()).await;
+            hangs(capture, mutex.try_lock_for(LONG)).await;
             assert!(
                 mutex
                     .try_lock_for(BRIEFLY)
@@ -157,7 +157,7 @@ async fn a_wait_within_the_locks_own_scope_warns_once() {
                     .unwrap()
                     .is_none()
             );
-            hangs(capture, rw.write()).await;
+            hangs(capture, rw.try_write_for(LONG)).await;
             permits
                 .with(async |_| hangs(capture, permits.acquire()).await)
                 .await
@@ -295,4 +295,16 @@ async fn a_number_that_is_reported_as_free_warns_only_if_it_expires() {
         }
     })
     .await;
+}
+
+#[test]
+fn a_blocking_lock_within_its_own_scope_is_an_error() {
+    let mutex = blocking::Client::connect("memory:")
+        .unwrap()
+        .mutex("nested");
+    let result = mutex.with(|_| mutex.lock()).unwrap();
+    assert!(
+        matches!(result, Err(leasehold::Error::Config(_))),
+        "{result:?}"
+    );
 }

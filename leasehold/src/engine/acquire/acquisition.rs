@@ -31,6 +31,7 @@ use futures_util::future::BoxFuture;
 
 use super::attempt::Grant;
 use super::id_source::IdSource;
+use super::mistakes::check_self_deadlock;
 use super::owner_call::OwnerCall;
 use super::position::Position;
 use crate::engine::context::reaper::{InFlightGuard, Reaper};
@@ -169,6 +170,10 @@ impl<'a> Acquisition<'a> {
         let mut phase = self.choose(now);
         loop {
             self.list_if_waiting(&phase);
+            if let Phase::Queued | Phase::Sleeping(_) = phase {
+                let name = self.position.blocked_on;
+                check_self_deadlock(self.engine, self.request, name, self.budget.limit)?;
+            }
             phase = match phase {
                 Phase::Ready => self.choose(now),
                 Phase::Queued => Box::pin(self.pass_queue()).await,

@@ -1,13 +1,15 @@
-//! Warns of mistakes that compile, and that would otherwise show only as a hang or a wrong limit.
+//! Reports mistakes that compile, and that would otherwise show only as a hang or a wrong limit.
 
 use std::sync::Arc;
 
 use crate::engine::context::shared::Shared;
-use crate::engine::hold::scope::enclosing_kinds;
+use crate::engine::hold::Hold;
+use crate::engine::hold::scope::enclosing_holds_of;
 use crate::engine::spec::kind::Kind;
-use crate::engine::spec::request::AcquireRequest;
+use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::state::Engine;
-use crate::model::Name;
+use crate::error::{Error, Result};
+use crate::model::{LeaseTerm, Name};
 use crate::op::permit::{Inspect, Keys};
 use crate::store::RequestOptions;
 use crate::telemetry::config_warning;
@@ -42,43 +44,77 @@ pub(in crate::engine) fn warn_of_expiring_number(shared: &Shared, name: &Name) {
     warn(shared, "number_with_ttl", name, message);
 }
 
-/// Warns if a caller that is about to wait for `name` keeps it busy itself.
+/// Fails if a caller that is about to wait for `name` keeps it busy itself, and would do so forever. Warns if only
+/// `limit`, the end of a lease or a higher total can end the wait.
 pub(in crate::engine) fn check_self_deadlock(
     engine: &Engine,
     request: &AcquireRequest,
     name: &Name,
-) {
-    let held = enclosing_kinds(&engine.shared, name);
-    let message = match (request.kind, held.last()) {
-        (_, None) => return,
-        (Kind::Permits(_), _) => return check_nested_permits(engine, request, &held),
+    limit: WaitLimit,
+) -> Result<()> {
+    let mut held = enclosing_holds_of(&engine.shared, name);
+    // A RedLock can do without the one server on which the caller has an ordinary lock.
+    held.retain(|hold| hold.spec.settings.is_vote || !request.settings.is_vote);
+    let message = match (request.kind, held.last().map(|hold| hold.spec.kind)) {
+        (_, None) | (Kind::Read, Some(Kind::Read)) => return Ok(()),
+        (Kind::Permits(_), _) => return check_nested_permits(engine, request, &held, limit),
         (Kind::Write, Some(Kind::Read)) => {
             "waiting to write while an enclosing call reads, which cannot succeed; remove the \
              inner call, or use the read guard's `try_upgrade`"
         }
-        (Kind::Read, Some(Kind::Read)) => return,
         _ => {
             "waiting for a lock that an enclosing call holds, which cannot succeed; remove the \
              inner call, or give both handles the same `owner` if the lock can be reentrant"
         }
     };
+    if is_endless(&held, limit) {
+        return Err(deadlock(engine, name, message));
+    }
     warn(&engine.shared, "self_deadlock", name, message);
+    Ok(())
 }
 
-fn check_nested_permits(engine: &Engine, request: &AcquireRequest, held: &[Kind]) {
-    let permits = |kind: &Kind| match kind {
-        Kind::Permits(count) => u64::from(*count),
-        _ => 0,
+/// Returns `true` if neither the wait nor the enclosing holds end by themselves.
+fn is_endless(held: &[Arc<Hold>], limit: WaitLimit) -> bool {
+    let is_renewed = |hold: &Arc<Hold>| {
+        hold.is_active() && matches!(hold.term(), LeaseTerm::Renewed { max_hold: None, .. })
     };
-    let needed = held.iter().chain([&request.kind]).map(permits).sum();
-    compare_total(engine, request, "self_deadlock", needed, |needed, total| {
+    matches!(limit, WaitLimit::Unbounded { .. }) && held.iter().all(is_renewed)
+}
+
+fn deadlock(engine: &Engine, name: &Name, message: &str) -> Error {
+    let name = engine.strip_prefix(name);
+    Error::config(format!("deadlock on {name:?}: {message}"))
+}
+
+fn check_nested_permits(
+    engine: &Engine,
+    request: &AcquireRequest,
+    held: &[Arc<Hold>],
+    limit: WaitLimit,
+) -> Result<()> {
+    fn describe(needed: u64, total: u64) -> Option<String> {
         (needed > total).then(|| {
             format!(
                 "this call and the enclosing ones need {needed} of {total} permits, which cannot \
-                 succeed; remove the inner call, or raise the total with `set_permits`"
+                 succeed; remove the inner call, or allow more permits"
             )
         })
-    });
+    }
+    let permits = |kind| match kind {
+        Kind::Permits(count) => u64::from(count),
+        _ => 0,
+    };
+    let kinds = held.iter().map(|hold| hold.spec.kind);
+    let needed = kinds.chain([request.kind]).map(permits).sum();
+    // Another client can raise the total, but not the size.
+    if let Some(size) = request.settings.size.filter(|_| is_endless(held, limit))
+        && let Some(message) = describe(needed, size.get())
+    {
+        return Err(deadlock(engine, &request.name, &message));
+    }
+    compare_total(engine, request, "self_deadlock", needed, describe);
+    Ok(())
 }
 
 /// Warns if the request's size differs from the stored total.

@@ -5,7 +5,6 @@ use std::pin::pin;
 use futures_util::FutureExt;
 
 use super::acquisition::{Acquisition, Phase};
-use super::mistakes::check_self_deadlock;
 use crate::engine::spec::request::WaitLimit;
 use crate::engine::wait::queue::OutageCheck;
 use crate::engine::wait::slow_poll::Observation;
@@ -20,7 +19,6 @@ impl Acquisition<'_> {
         let Some(waiter) = &mut self.position.waiter else {
             unreachable!("a queued call has a place");
         };
-        check_self_deadlock(self.engine, self.request, name);
         let label = self.request.settings.metric_label;
         let is_admitted = {
             let admitted = pin!(waiter.admitted(shared.clock, &shared.stopped_time, self.budget));
@@ -99,7 +97,6 @@ impl Acquisition<'_> {
     async fn until_woken(&mut self, busy_until: Timestamp) {
         let shared = &self.engine.shared;
         let name = self.position.blocked_on;
-        check_self_deadlock(self.engine, self.request, name);
         let alarm = self.position.next_alarm(busy_until, self.budget.wait_end());
         let hold = self
             .id_source

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::granted::Hold;
 use super::lease_set::LeaseSet;
 use crate::engine::context::shared::Shared;
-use crate::engine::spec::kind::Kind;
 use crate::model::Name;
 use crate::sync::task_local;
 
@@ -60,11 +59,11 @@ pub(crate) fn is_enclosed(name: &Name) -> bool {
     enclosing_holds().iter().any(|hold| hold.name() == name)
 }
 
-/// Returns the kind of each hold that the enclosing scopes have on a lock of this client.
-pub(in crate::engine) fn enclosing_kinds(shared: &Shared, name: &Name) -> Vec<Kind> {
+/// Returns the holds that the enclosing scopes have on a lock of this client.
+pub(in crate::engine) fn enclosing_holds_of(shared: &Shared, name: &Name) -> Vec<Arc<Hold>> {
     let mut holds = enclosing_holds();
     holds.retain(|hold| hold.name() == name && hold.belongs_to(shared));
     // `while_held` can be nested in `with`.
     holds.dedup_by(|a, b| Arc::ptr_eq(a, b));
-    holds.iter().map(|hold| hold.spec.kind).collect()
+    holds
 }

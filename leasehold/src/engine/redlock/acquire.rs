@@ -67,10 +67,12 @@ async fn acquire_in_order(
         let key = QueueKey::new(request, &request.name);
         nodes.lock.queues.join(key, caller, budget.started, now)
     };
+    if budget.may_wait(now) {
+        check_self_deadlock(engine, request, &request.name, budget.limit)?;
+    }
     let mut waiter = budget.may_wait(now).then(join);
     let (mut _inbox, mut wait) = (None, None);
     if let Some(waiter) = waiter.as_mut().filter(|waiter| waiter.is_queued()) {
-        check_self_deadlock(engine, request, &request.name);
         wait = Some(engine.waits.begin(request, &request.name, budget.started));
         // The client then stays subscribed from one head to the next.
         _inbox = open_inbox(nodes);

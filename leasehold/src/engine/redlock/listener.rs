@@ -9,7 +9,6 @@ use futures_util::stream::{self, BoxStream, FuturesUnordered, SelectAll, StreamE
 
 use super::machine::Event;
 use super::node::{Node, Nodes};
-use crate::engine::acquire::mistakes::check_self_deadlock;
 use crate::engine::wait::quorum_lock::Inbox;
 use crate::engine::wait::slow_poll::Observation;
 use crate::engine::wait::subscriptions::{Poller, Subscription};
@@ -59,8 +58,6 @@ pub(super) struct Listener<'a> {
 
 impl<'a> Listener<'a> {
     pub(super) fn new(nodes: &'a Nodes) -> Self {
-        let first = &nodes.all[0];
-        check_self_deadlock(&first.engine, &first.request, &first.request.name);
         let inbox = open_inbox(nodes);
         let mut wakeups = SelectAll::new();
         let own_releases = stream::unfold(nodes.lock.released.subscribe(), async |mut released| {

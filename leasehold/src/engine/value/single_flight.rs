@@ -15,6 +15,7 @@ use super::hold::ValueHold;
 use super::read::read;
 use super::waiter::ValueWaiter;
 use crate::engine::acquire::attempt::is_transient;
+use crate::engine::acquire::mistakes::check_self_deadlock;
 use crate::engine::incident::waits::Wait;
 use crate::engine::send::budget::Budget;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
@@ -170,6 +171,7 @@ impl<'a> ValueCall<'a> {
                 None
             } else {
                 let (request, started) = (&self.request, call.budget.started);
+                check_self_deadlock(self.engine, request, &request.name, call.budget.limit)?;
                 call.wait.get_or_insert_with(|| {
                     self.engine.waits.begin(request, &request.name, started)
                 });

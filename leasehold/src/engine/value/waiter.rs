@@ -11,7 +11,6 @@ use super::group::{Group, Reading};
 use super::hold::ValueHold;
 use super::read::read;
 use crate::engine::acquire::attempt::is_transient;
-use crate::engine::acquire::mistakes::check_self_deadlock;
 use crate::engine::context::shared::Shared;
 use crate::engine::spec::request::{AcquireRequest, WaitLimit};
 use crate::engine::stall::call::Preemptible;
@@ -95,7 +94,6 @@ impl<'a> ValueWaiter<'a> {
         let shared = &self.engine.shared;
         let name = &self.request.name;
         let label = self.request.settings.metric_label;
-        check_self_deadlock(self.engine, self.request, name);
         let now = shared.clock.now();
         self.group
             .on_poll(std::mem::replace(&mut self.polled_at, now));
