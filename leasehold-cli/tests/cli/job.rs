@@ -647,10 +647,12 @@ fn a_quiet_run_warns_of_a_name_that_shares_its_claim(fixture: &Fixture) {
         tagged.stderr.contains(r#"the names "{x}" and "x" "#),
         "{tagged:?}"
     );
-    for (name, code) in [("x", 75), ("{x}:y", 0)] {
-        let result = run(name);
-        assert_eq!((result.code, result.stderr.as_str()), (code, ""), "{name}");
-    }
+    let (bare, other) = (run("x"), run("{x}:y"));
+    assert_eq!((bare.code, other.code, other.stderr.as_str()), (64, 0, ""));
+    assert!(
+        bare.stderr.contains(r#"the names "x" and "{x}" "#),
+        "{bare:?}"
+    );
     assert_eq!(
         parse(&leasehold(fixture, "job x --json"))["last_run"],
         Value::Null

@@ -82,7 +82,9 @@ pub use builder::ClientBuilder;
 /// | Both in use | Result |
 /// |---|---|
 /// | The permit semaphores `x` and `{x}` | While one has acquired permits, even expired ones, calls on the other fail with an `Error::Protocol` that names both |
-/// | The jobs, elections, or fair, read-write or fenced locks `x` and `{x}` | They are separate locks, but share a job claim, leader record, queue, writer preference or token counter |
+/// | The jobs `x` and `{x}` | They share a claim. While one has claimed a period, the other fails with an `Error::Config` that names both |
+/// | The elections `x` and `{x}` | They share a leader record. While `x` has a leader, a candidate of `{x}` that wins fails in the same way |
+/// | The fair, read-write or fenced locks `x` and `{x}` | They are separate locks, but share a queue, writer preference or token counter |
 /// | A name that is also a side key of `x` | A call that needs the key fails with an `Error::Protocol` that names both, and changes nothing. A job runs without its run record |
 /// | A counter, semaphore, latch or plain lock whose name is the token counter or job claim of `x` | The two overwrite or block each other, because their keys look alike |
 ///

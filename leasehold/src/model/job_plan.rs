@@ -74,10 +74,7 @@ impl<'a> Planner<'a> {
         is_waiting: bool,
     ) -> Self {
         let stored_claim = progress.claimed_until;
-        let claiming_run = record
-            .last
-            .as_ref()
-            .filter(|run| run.period.end == stored_claim);
+        let claiming_run = record.claiming_run(stored_claim);
         let locate = |run: &JobRun| rules.schedule.calendar()?.locate(run.local.as_ref()?);
         let claimed_period = claiming_run.map(|run| locate(run).unwrap_or(run.period));
         progress.claimed_until = claimed_period.map_or(stored_claim, |period| period.end);

@@ -119,3 +119,12 @@ pub(crate) struct RunRecord {
     pub(crate) previous: Option<JobRun>,
     pub(crate) success: Option<JobRun>,
 }
+
+impl RunRecord {
+    /// Returns the last run, if its period ends with the claim.
+    pub(crate) fn claiming_run(&self, claimed_until: u64) -> Option<&JobRun> {
+        self.last
+            .as_ref()
+            .filter(|run| run.period.end == claimed_until)
+    }
+}

@@ -37,6 +37,7 @@ on_all_stores! {
     deployments::an_interruption_without_a_shutdown_is_a_failure,
     outcomes::jobs_are_listed_under_their_own_names,
     outcomes::names_that_share_a_claim_have_separate_records,
+    outcomes::the_second_of_two_names_that_share_a_record_is_refused,
 }
 
 /// Tests with real processes, which cannot share a memory store.

@@ -209,3 +209,36 @@ pub(super) async fn jobs_are_listed_under_their_own_names(kind: Kind) {
     assert_eq!(client.list_jobs("a*").await.unwrap(), names[..2]);
     assert_eq!(client.list_jobs("old").await.unwrap(), ["old"]);
 }
+
+pub(super) async fn the_second_of_two_names_that_share_a_record_is_refused(kind: Kind) {
+    let store = Backend::start(kind).await;
+    let client = store.client().await;
+    let assert_refused = |error: leasehold::Error| {
+        assert!(matches!(error, leasehold::Error::Config(_)), "{error}");
+        assert!(
+            error.to_string().contains("use only one of them"),
+            "{error}"
+        );
+    };
+    for [first, second] in [["x", "{x}"], ["{y}", "y"]] {
+        let run = async |name| client.job(name, CENTURY).try_run(async |_, _| ()).await;
+        assert_eq!(run(first).await.unwrap(), JobOutcome::Ran(()));
+        assert_refused(run(second).await.unwrap_err());
+        assert!(matches!(
+            run(first).await,
+            Ok(JobOutcome::AlreadyClaimed { .. })
+        ));
+    }
+    let (bare, braced) = (client.election("e"), client.election("{e}"));
+    let leader = bare.campaign("first").await.unwrap();
+    assert_refused(braced.campaign("second").await.unwrap_err());
+    assert_eq!(bare.leader().await.unwrap().unwrap().value, "first");
+    leader.resign().await.unwrap();
+    braced
+        .campaign("alone")
+        .await
+        .unwrap()
+        .resign()
+        .await
+        .unwrap();
+}

@@ -1,10 +1,11 @@
-//! Warns of a name that shares a key with another name.
+//! Reports a name that shares a key with another name.
 //!
 //! A program may have such a name for each entity, so each form is reported once while in use.
 
 use crate::engine::spec::kind::Kind;
 use crate::engine::spec::request::AcquireRequest;
 use crate::engine::state::Engine;
+use crate::error::Error;
 use crate::model::{Name, SideKey};
 use crate::telemetry::config_warning;
 
@@ -13,11 +14,19 @@ pub(crate) fn warn_of_alias(engine: &Engine, name: &Name, record: &str) {
     if let Some(alias) = name.without_braces()
         && engine.shared.repeats.is_first(("alias", record))
     {
-        config_warning(&format!(
-            "the names {name:?} and {alias:?} are different locks, but share their {record}; use \
-             only one of them"
-        ));
+        config_warning(&describe_aliases(name, alias, record));
     }
+}
+
+/// Returns the error for a `name` whose `alias` is using their shared `record`.
+pub(in crate::engine) fn alias_in_use(name: &Name, alias: &Name, record: &str) -> Error {
+    Error::config(describe_aliases(name, alias.as_str(), record))
+}
+
+fn describe_aliases(name: &Name, alias: &str, record: &str) -> String {
+    format!(
+        "the names {name:?} and {alias:?} are different locks, but share their {record}; use only one of them"
+    )
 }
 
 /// Warns if the lock of `request` shares a key with its alias.

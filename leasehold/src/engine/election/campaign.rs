@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use super::succession::{EndReason, EndedTerms, TermEnd};
 use crate::engine::acquire::call::acquire;
+use crate::engine::acquire::related_names::alias_in_use;
 use crate::engine::context::repeats::warn_once;
 use crate::engine::context::retry::{Retry, retry};
 use crate::engine::context::shared::Shared;
@@ -21,8 +22,8 @@ use crate::engine::state::Engine;
 use crate::engine::work_loop::WorkLoop;
 use crate::error::{Error, Result};
 use crate::model::lease::LossReason;
-use crate::model::{Timestamp, Token};
-use crate::op::election::{Keys, RECORD_TTL_MS, Write};
+use crate::model::{Name, Timestamp, Token};
+use crate::op::election::{Keys, RECORD_TTL_MS, Read, Write};
 use crate::store::{Purpose, Store};
 use crate::sync::Mutex;
 use crate::telemetry::log;
@@ -117,6 +118,18 @@ pub(crate) async fn campaign_through_outages(
     }
 }
 
+/// Fails if the name is `{x}`, and the election `x` has a leader, whose record this one would overwrite.
+async fn check_alias(engine: &Engine, name: &Name) -> Result<()> {
+    let Some(alias) = name.without_braces().and_then(|_| name.alias()) else {
+        return Ok(());
+    };
+    match engine.execute(Read(Keys::new(&alias))).await {
+        Ok(Some(_)) => Err(alias_in_use(name, &alias, "leader record")),
+        // The ACL may deny that name, or it may be another kind of key.
+        _ => Ok(()),
+    }
+}
+
 impl Elected {
     /// Publishes the first value within `timeout`, and starts the task that refreshes the record.
     async fn start(
@@ -129,6 +142,7 @@ impl Elected {
         let hold = owned.hold();
         let no_token = || Error::protocol("the store granted a fenced lock without a token");
         let term = hold.token().ok_or_else(no_token)?;
+        check_alias(engine, hold.name()).await?;
         let first = Write {
             keys: Keys::new(hold.name()),
             hold: hold.id().clone(),

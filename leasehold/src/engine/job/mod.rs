@@ -27,6 +27,7 @@ use self::recorder::Recorder;
 pub(crate) use self::report::Reported;
 use self::report::Reporter;
 use super::acquire::call::acquire;
+use super::acquire::related_names::alias_in_use;
 use super::context::repeats::warn_once;
 use super::hold::Hold;
 use super::hold::client_record::host_name;
@@ -431,9 +432,28 @@ impl<'a> Job<'a> {
         if is_waiting {
             self.report().health(&record, progress.now);
         }
+        let is_claimed = progress.claimed_until > progress.now;
+        if is_claimed && record.claiming_run(progress.claimed_until).is_none() {
+            Box::pin(self.check_claim_of_alias()).await?;
+        }
         let planner = plan(progress, record);
         self.report().zone_data(&planner);
         Ok(planner)
+    }
+
+    /// Fails if the job that shares this one's claim has made it.
+    async fn check_claim_of_alias(&self) -> Result<()> {
+        let name = &self.mutex.name;
+        let Some(alias) = name.alias() else {
+            return Ok(());
+        };
+        match self.engine.execute(Inspect(Keys::new(&alias))).await {
+            Ok((progress, record)) if record.claiming_run(progress.claimed_until).is_some() => {
+                Err(alias_in_use(name, &alias, "job claim"))
+            }
+            // The ACL may deny that name, or it may be another kind of key.
+            _ => Ok(()),
+        }
     }
 
     /// Claims the period, and starts to record the run. Returns `None` if the caller has stalled.
