@@ -51,6 +51,23 @@ async fn assert_released_at_exit(url: &str, times: usize) {
     }
 }
 
+/// A restart or a failover would otherwise wait for the process.
+#[tokio::test]
+async fn an_ordinary_exit_leaves_the_roster() {
+    let server = Server::start().await;
+    for (ending, _) in ENDINGS {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_exiting"));
+        command
+            .args([ending, &server.url(), "lock:x"])
+            .stdin(Stdio::null());
+        let output = within(ending, command.kill_on_drop(true).output()).await;
+        assert_eq!(output.unwrap().stdout, b"held\n");
+        let mut fields: Vec<String> = server.query(&["HKEYS", "leasehold:roster"]).await;
+        fields.sort();
+        assert_eq!(fields, ["open", "state"], "{ending}");
+    }
+}
+
 #[tokio::test]
 async fn an_ordinary_exit_releases_the_lock_in_40_of_40_processes() {
     let server = Server::start().await;

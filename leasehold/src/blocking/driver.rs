@@ -173,7 +173,7 @@ impl Driver {
 
 impl Drop for Driver {
     fn drop(&mut self) {
-        engine::flush_releases(self.client.engine(), true);
+        engine::flush_before_exit(self.client.engine(), true);
         self.request_close(false);
     }
 }

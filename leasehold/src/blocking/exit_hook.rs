@@ -35,7 +35,7 @@ impl Drop for Hook {
         let clients = std::mem::take(&mut *CLIENTS.lock());
         for engine in clients.iter().filter_map(Weak::upgrade) {
             // No warning: a tracing subscriber may panic once its thread-locals are destroyed.
-            engine::flush_releases(&engine, false);
+            engine::flush_before_exit(&engine, false);
         }
     }
 }

@@ -60,7 +60,7 @@ pub(crate) use hold::scope::is_enclosed;
 pub(crate) use hold::{Hold, Until};
 pub(crate) use job::recorder::Recorder;
 #[cfg(feature = "blocking")]
-pub(crate) use release::close::flush_releases;
+pub(crate) use release::close::flush_before_exit;
 pub(crate) use release::close::{LiveHolds, close};
 pub(crate) use release::hand_off::add_permits;
 pub(crate) use release::owned_hold::OwnedHold;

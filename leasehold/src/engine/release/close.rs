@@ -61,21 +61,34 @@ pub(crate) fn close(engine: &Engine, live: LiveHolds) -> BoxFuture<'_, (ReleaseS
     })
 }
 
-/// Blocks for a bounded time until no background release is pending. The client's runtime must have
-/// its own thread.
+/// Blocks for a bounded time until no background release is pending, and the client has left its rosters. The client's
+/// runtime must have its own thread.
 #[cfg(feature = "blocking")]
-pub(crate) fn flush_releases(engine: &Engine, may_log: bool) {
-    let reaper = &engine.shared.reaper;
+pub(crate) fn flush_before_exit(engine: &Engine, may_log: bool) {
+    use std::sync::Arc;
+
+    use crate::engine::context::exit::Awaited;
+    use crate::model::Timestamp;
+
+    let (shared, reaper) = (&engine.shared, &engine.shared.reaper);
     let stats = reaper.stats();
-    if stats.pending + stats.other_writes == 0 {
-        return;
-    }
-    let all = crate::engine::context::exit::Awaited::All { may_log };
-    reaper.exit.wait_for(all, |exit| {
-        let pending = std::sync::Arc::clone(reaper);
-        reaper.spawn(async move {
-            pending.drained().await;
-            let _ = exit.send(Ok(()));
+    if stats.pending + stats.other_writes > 0 {
+        reaper.exit.wait_for(Awaited::All { may_log }, |exit| {
+            let pending = Arc::clone(reaper);
+            reaper.spawn(async move {
+                pending.drained().await;
+                let _ = exit.send(Ok(()));
+            });
         });
-    });
+    }
+    if shared.store.grace().is_some_and(|it| it.is_active()) {
+        reaper.exit.wait_for(Awaited::Departure, |exit| {
+            let shared = Arc::clone(shared);
+            reaper.spawn(async move {
+                shared.reaper.drained().await;
+                depart(&shared, Timestamp::NEVER).await;
+                let _ = exit.send(Ok(()));
+            });
+        });
+    }
 }
