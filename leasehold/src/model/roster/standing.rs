@@ -16,9 +16,6 @@ const REACH: Duration = Duration::from_secs(10);
 /// For how long a promoted replica assumes that a client has gone on working with the old master.
 const MAX_FAILOVER_TIME: Duration = Duration::from_secs(70);
 
-/// A cluster master that is cut off stops accepting writes within this time, with the default node timeout.
-const CLUSTER_TIMEOUT: Duration = Duration::from_secs(20);
-
 /// What shows that a master which has lost a replica has not been replaced.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(crate) enum Evidence {
@@ -29,7 +26,7 @@ pub(crate) enum Evidence {
     Sentinels,
     /// The URL lists too few sentinels. One of them may have failed together with the replica.
     Unavailable,
-    /// It would have stopped by itself.
+    /// It would have stopped by itself. Until then, it admits a client only if the other masters answer it.
     Cluster,
     /// The client has a failover grace, whose rules replace these.
     Grace,
@@ -63,9 +60,8 @@ pub(crate) struct Replicas {
     pub(crate) expected: u32,
     /// For how long the master has been in doubt, because it has fewer than that.
     pub(crate) doubt: Option<Duration>,
-    /// The shortest time for which a replica that is still connected has been silent, or for which a cluster
-    /// master has been cut off.
-    pub(crate) silence: Option<Duration>,
+    /// It is a cluster node, and no majority of the masters has answered it since the doubt began.
+    pub(crate) may_be_cut_off: bool,
     /// The age of the era, if this master was promoted and still waits for a client.
     pub(crate) contested_for: Option<Duration>,
     /// The reading has created the client's entry.
@@ -245,19 +241,9 @@ impl Standing {
         // A missing replica lacks the entry, so the sentinels' reports must be newer than its loss.
         let is_confirmed =
             self.evidence != Evidence::Sentinels || self.confirmed_at >= latest.doubted_at();
-        if is_confirmed && self.cluster_pause(&latest).is_none() {
+        if is_confirmed && !latest.replicas.may_be_cut_off {
             self.admitted = self.admitted.max(replicated.lease);
         }
-    }
-
-    /// Returns until when a cluster master may be running although it is cut off.
-    fn cluster_pause(&self, latest: &Seen) -> Option<Timestamp> {
-        let silence = latest
-            .replicas
-            .silence
-            .filter(|_| self.evidence == Evidence::Cluster)?;
-        (silence < CLUSTER_TIMEOUT)
-            .then(|| latest.received_at.after(CLUSTER_TIMEOUT).before(silence))
     }
 
     /// Returns until when no new hold with this `lease` can count, if that is known.
@@ -272,7 +258,11 @@ impl Standing {
             .doubted_at()
             .filter(|&at| self.evidence == Evidence::Sentinels && self.confirmed_at < Some(at))
             .map(|at| at.after(READING_INTERVAL + PAUSE_INTERVAL));
-        lag.max(next_poll).max(self.cluster_pause(&latest))
+        let next_reading = latest
+            .replicas
+            .may_be_cut_off
+            .then(|| latest.received_at.after(PAUSE_INTERVAL));
+        lag.max(next_poll).max(next_reading)
     }
 
     /// Decides about a reply that starts or extends a `lease`. Its request was queued at `queued_at`, and the
@@ -291,7 +281,7 @@ impl Standing {
         };
         let is_adoption = !lease.is_new && self.admitted.is_zero();
         let admitted = match self.replicated {
-            // An adopted lease could not outlast the pause of a cluster.
+            // The call that adopts a hold may not outlast the wait for the other masters.
             Some(it) if is_adoption && self.evidence == Evidence::Cluster => it.lease,
             _ => self.admitted,
         };

@@ -16,6 +16,7 @@ use crate::world::deployment::Topology;
 use crate::world::environment::cut_off;
 use crate::world::link::{Effect, Scope};
 use crate::world::runner::simulate;
+use crate::world::server::Server;
 use crate::world::wire;
 
 on_topologies!(a_holder_on_the_old_master_stops_in_time: sentinel = Sentinel, cluster = Cluster);
@@ -96,22 +97,24 @@ fn no_phase_of_the_polls_admits_a_client_in_a_partition() {
     });
 }
 
-async fn assert_cluster_master_admits_no_client(resets_links: bool) {
+/// The partition resets the master's links to the servers that `reset` returns.
+async fn assert_cluster_master_admits_no_client(
+    node_timeout: &str,
+    reset: fn(&Shard) -> Vec<Server>,
+) {
     let shard = Shard::start(Topology::Cluster, 1).await;
     shard
         .master
-        .set_config("cluster-node-timeout", "15000")
+        .set_config("cluster-node-timeout", node_timeout)
         .await;
     let inside = shard.connect().await;
     let _partition = cut_off(&shard.servers, &[shard.master], inside.host, &[]);
-    if resets_links {
-        for other in shard.servers.servers() {
-            wire::cut(Scope::Between(shard.master.port, other.port));
-        }
-        sleep(millis(500)).await;
+    for other in reset(&shard) {
+        wire::cut(Scope::Between(shard.master.port, other.port));
     }
+    sleep(millis(10)).await;
     let mutex = inside.client.mutex(LOCK);
-    let error = mutex.try_lock_for(secs(25)).await.optional().unwrap_err();
+    let error = mutex.try_lock_for(secs(45)).await.optional().unwrap_err();
     assert!(error.is_retryable(), "{error}");
 }
 
@@ -133,12 +136,21 @@ fn a_cluster_master_that_is_cut_off_grants_no_longer_lease_to_a_holder() {
 
 #[test]
 fn a_cluster_master_with_a_silent_replica_admits_no_client() {
-    simulate(assert_cluster_master_admits_no_client(false));
+    simulate(assert_cluster_master_admits_no_client("30000", |_| vec![]));
 }
 
 #[test]
 fn a_cluster_master_whose_links_were_reset_admits_no_client() {
-    simulate(assert_cluster_master_admits_no_client(true));
+    simulate(assert_cluster_master_admits_no_client("15000", |shard| {
+        shard.servers.servers()
+    }));
+}
+
+#[test]
+fn a_cluster_master_that_has_lost_the_link_to_its_replica_admits_no_client() {
+    simulate(assert_cluster_master_admits_no_client("15000", |shard| {
+        shard.replicas.clone()
+    }));
 }
 
 on_topologies!(a_holder_follows_its_address_to_the_new_master: endpoint = MovingAddress);

@@ -32,7 +32,7 @@ async fn assert_locks_work(shard: &Shard, active: &App, seconds: u64, may_bar: b
         while now() < end {
             let (app, started) = (shard.connect().await, now());
             if may_bar {
-                assert_at_most(time_to_lock(&app).await, secs(25));
+                assert_at_most(time_to_lock(&app).await, secs(6));
             } else {
                 let mutex = app.client.mutex(FREE_LOCK);
                 let guard = mutex.try_lock_for(millis(1)).await.unwrap();

@@ -10,9 +10,9 @@
 -- reply    an array of names and values | nil for 'note', and for 'peek' without a roster
 local roster, action, client, has_info = KEYS[1], ARGV[1], ARGV[2], ARGV[3] == '1'
 
--- All times are in ms. `model/roster` explains the first seven.
+-- All times are in ms. `model/roster` explains the first six.
 local FLOOR, USUAL_PAUSE, LAPSE, MAX_LEASE = 2000, 3000, 5000, 120000
-local REACH, MAX_FAILOVER_TIME, CLUSTER_TIMEOUT = 10000, 70000, 20000
+local REACH, MAX_FAILOVER_TIME = 10000, 70000
 local MAX_BLOCK = REACH + MAX_LEASE
 -- After this time, a client that has evidence for the master accepts that a replica is gone.
 local MAX_DOUBT = 120000
@@ -197,15 +197,17 @@ local function watch_evictions()
 end
 
 -- What only the reply needs of this reading.
-local is_new_entry, shortest_silence, predecessor = false, 0, ''
+local is_new_entry, may_be_cut_off, predecessor = false, false, ''
 
--- Returns true if this cluster node is in contact with at most half of the masters that have slots.
-local function is_cut_off()
-    local nodes, masters, reachable = redis.pcall('cluster', 'nodes'), 0, 0
-    for ping_sent, link in string.gmatch(type(nodes) == 'string' and nodes or '', ' (%d+) %d+ %d+ (%a+) %d') do
-        masters, reachable = masters + 1, reachable + (link == 'connected' and ping_sent == '0' and 1 or 0)
+-- Returns true if at least half of the masters that have slots have not answered this cluster node since that time.
+local function lacks_contact(since)
+    local nodes, masters, answered = redis.pcall('cluster', 'nodes'), 0, 0
+    local pattern = '(%S+) %S+ (%d+) (%d+) %d+ %a+ %d'
+    for flags, ping_sent, pong_received in string.gmatch(type(nodes) == 'string' and nodes or '', pattern) do
+        local has_answered = string.find(flags, 'myself') or ping_sent == '0' and tonumber(pong_received) > since
+        masters, answered = masters + 1, answered + (has_answered and 1 or 0)
     end
-    return masters > 0 and reachable * 2 <= masters
+    return masters > 0 and answered * 2 <= masters
 end
 
 -- Counts the fresh replicas, and records when the master has last lost one. A replica that is loading has no offset,
@@ -224,12 +226,7 @@ local function watch_replicas(replication, is_confirmed)
     if fresh >= state.replicas or is_confirmed and now > state.doubted_at + MAX_DOUBT then
         state.replicas, state.doubted_at = fresh, 0
     end
-    -- A partition that resets its connections leaves no silent replica.
-    local doubt = now - state.doubted_at
-    if state.node_id and doubt < CLUSTER_TIMEOUT and silence == math.huge and is_cut_off() then
-        silence = doubt + 1
-    end
-    state.fresh, shortest_silence = fresh, silence < math.huge and silence or 0
+    state.fresh, may_be_cut_off = fresh, state.node_id and fresh < state.replicas and lacks_contact(state.doubted_at)
 end
 
 local function describe(has_left)
@@ -243,7 +240,7 @@ local function describe(has_left)
         'policy', state.policy_id or '', 'evicted', state.evicted, 'harmless', state.harmless,
         'quiet', now - state.evicted_at, 'unlocked', recent_notes(), 'has_info', has_info and 1 or 0,
         'sees_restarts', has_info and state.run_id and 1 or 0, 'is_new_entry', is_new_entry and 1 or 0,
-        'fresh', state.fresh, 'replicas', has_info and state.replicas or 0, 'silence', shortest_silence,
+        'fresh', state.fresh, 'replicas', has_info and state.replicas or 0, 'may_be_cut_off', may_be_cut_off and 1 or 0,
         'doubt', now - state.doubted_at, 'is_contested', is_contested and 1 or 0,
         'replication', state.replication_id or '', 'predecessor', predecessor, 'has_left', has_left and 1 or 0,
     }

@@ -188,7 +188,7 @@ impl Reply {
             fresh: fresh.min(expected),
             expected,
             doubt: (fresh < expected).then_some(duration("doubt")?),
-            silence: Some(duration("silence")?).filter(|it| !it.is_zero()),
+            may_be_cut_off: number("may_be_cut_off")? == 1,
             contested_for: (number("is_contested")? == 1).then_some(reading.age),
             is_new_entry: number("is_new_entry")? == 1,
         };
