@@ -95,6 +95,8 @@ pub(crate) struct Standing {
     replicated: Option<Seen>,
     /// When the reading was sent that the replicas have failed to acknowledge.
     lags_since: Option<Timestamp>,
+    /// The latest number of fresh replicas on this connection. A change ends the lag.
+    fresh: Option<u32>,
     /// When a reply has last been read whose lease is too long for an entry to cover.
     long_lease_at: Option<Timestamp>,
     /// The longest lease whose replies can count.
@@ -112,10 +114,12 @@ impl Standing {
         }
     }
 
-    /// Forgets everything about a client that has become idle, except the evidence.
+    /// Forgets everything about a client that has become idle, except the evidence and the lag.
     pub(crate) fn on_idle(&mut self) {
         *self = Self {
             confirmed_at: self.confirmed_at,
+            lags_since: self.lags_since,
+            fresh: self.fresh,
             ..Self::new(self.evidence, self.awaited)
         };
     }
@@ -125,7 +129,7 @@ impl Standing {
         if is_cluster_node && self.applies() {
             self.evidence = Evidence::Cluster;
         }
-        self.confirmed_at = None;
+        (self.confirmed_at, self.fresh) = (None, None);
         if let Some(latest) = &mut self.latest {
             latest.is_outdated = true;
         }
@@ -178,9 +182,7 @@ impl Standing {
         if replicas.is_new_entry {
             (self.replicated, self.admitted) = (None, Duration::ZERO);
         }
-        let has_same_replicas = self
-            .current()
-            .is_some_and(|it| it.replicas.fresh == replicas.fresh);
+        let has_same_replicas = self.fresh.replace(replicas.fresh) == Some(replicas.fresh);
         self.lags_since
             .take_if(|at| !has_same_replicas || sent_at > at.after(MAX_LEASE));
         self.latest = Some(Seen {

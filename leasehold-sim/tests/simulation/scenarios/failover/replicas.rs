@@ -147,3 +147,17 @@ fn locks_work_for_a_user_who_may_not_wait() {
         assert_eq!(count_warnings("limited_protection"), 1);
     });
 }
+
+#[test]
+fn a_client_that_is_often_idle_waits_only_once_for_a_lagging_replica() {
+    simulate(async {
+        let shard = Shard::start(Topology::HostList, 1).await;
+        let app = shard.connect().await;
+        let _lag = shard.impair_replication(Effect::Delay(millis(1200)));
+        assert_at_most(time_to_lock(&app).await, USUAL_PAUSE);
+        for _ in 0..5 {
+            sleep(secs(8)).await;
+            assert_at_most(time_to_lock(&app).await, millis(50));
+        }
+    });
+}
