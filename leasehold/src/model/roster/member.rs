@@ -18,6 +18,8 @@ pub(crate) struct Member {
     last_open: Option<Taken>,
     /// That reading has counted this client, and the client has not left since.
     is_expected: bool,
+    /// When the client has first left since its last request, and until when another process may still expect it.
+    left: Option<(Timestamp, Timestamp)>,
     /// The connection is newer than that reading.
     has_reconnected: bool,
     /// The client has holds that this master has not granted to it.
@@ -103,6 +105,7 @@ impl Member {
             latest: None,
             last_open: None,
             is_expected: false,
+            left: None,
             has_reconnected: false,
             has_inherited_holds: false,
             is_outdated: false,
@@ -224,6 +227,19 @@ impl Member {
         });
         self.is_expected = false;
         self.repeat_reading();
+    }
+
+    /// Records that a snapshot or a replica may have a deleted entry, and wait for this client for `reach` plus its lease.
+    pub(crate) fn may_be_remembered_for(&mut self, reach: Duration, now: Timestamp) {
+        // A server that closes idle connections must not keep the client returning.
+        if self.left.is_none_or(|(at, _)| at <= self.used_at) {
+            self.left = Some((now, now.after(reach + self.longest_lease)));
+        }
+    }
+
+    /// Returns `true` if the client has left, but must check in on a new connection.
+    pub(crate) fn may_be_remembered(&self, now: Timestamp) -> bool {
+        self.left.is_some_and(|(_, until)| now < until)
     }
 
     /// Returns `true` if a reading may have written an entry.
@@ -434,7 +450,9 @@ impl Member {
     /// Returns `true` if a client without a connection has nothing left to restore or to report.
     pub(crate) fn is_obsolete(&self, has_holds: bool, now: Timestamp) -> bool {
         let has_report = |last: &Taken| now < last.leases_end();
-        !self.is_in_use(has_holds, now) && !self.last_open.as_ref().is_some_and(has_report)
+        let is_awaited =
+            self.last_open.as_ref().is_some_and(has_report) || self.may_be_remembered(now);
+        !self.is_in_use(has_holds, now) && !is_awaited
     }
 
     fn is_in_use(&self, has_holds: bool, now: Timestamp) -> bool {

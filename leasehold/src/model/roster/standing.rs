@@ -149,6 +149,15 @@ impl Standing {
         latest.map_or(0, |it| it.replicas.expected)
     }
 
+    /// Returns for how long after a reading another process of this master assumes that the client starts leases.
+    pub(crate) fn entry_reach(&self) -> Duration {
+        if self.expected_replicas() > 0 {
+            MAX_FAILOVER_TIME
+        } else {
+            LAPSE
+        }
+    }
+
     /// Returns `true` if a replica that is promoted `now` would wait for this client.
     pub(crate) fn may_be_awaited(&self, now: Timestamp) -> bool {
         let is_recent = |it: Seen| now < it.received_at.after(MAX_FAILOVER_TIME + it.lease);

@@ -190,3 +190,39 @@ fn a_long_wait_names_the_pause() {
         assert_eq!(count_warnings("a minute; the master pauses new locks"), 1);
     });
 }
+
+#[test]
+fn a_client_that_has_just_become_idle_checks_in_after_a_restart() {
+    for has_snapshot in [false, true] {
+        simulate(async move {
+            let server = Server::start("").await;
+            let (idle, holder) = (connect(server).await, connect(server).await);
+            time_to_lock(&idle).await;
+            // The holder's last reading, and any snapshot, then have the entry that is about to be deleted.
+            sleep(millis(500)).await;
+            let _guard = lock(&holder, "lock:x").await;
+            if has_snapshot {
+                let () = server.query(&["SAVE"]).await;
+            }
+            while server.query::<u32>(&["HLEN", "leasehold:roster"]).await == 4 {
+                sleep(millis(10)).await;
+            }
+            sleep(millis(50)).await;
+            restart(server, millis(300)).await;
+            assert!(time_to_lock(&holder).await <= USUAL_PAUSE, "{has_snapshot}");
+        });
+    }
+}
+
+#[test]
+fn an_idle_client_stops_checking_in_on_a_server_that_closes_idle_connections() {
+    simulate(async {
+        let server = Server::start("timeout 10").await;
+        let app = connect(server).await;
+        time_to_lock(&app).await;
+        sleep(secs(60)).await;
+        let () = server.query(&["DEL", "leasehold:roster"]).await;
+        sleep(secs(60)).await;
+        assert!(!server.query::<bool>(&["EXISTS", "leasehold:roster"]).await);
+    });
+}

@@ -162,3 +162,14 @@ fn a_master_that_is_demoted_during_an_admission_admits_no_client() {
         assert!(is_busy(&rival, LOCK).await);
     });
 }
+
+on_topologies!(a_client_whose_leave_has_not_replicated_checks_in);
+async fn a_client_whose_leave_has_not_replicated_checks_in(topology: Topology, replicas: usize) {
+    let shard = Shard::start(topology, replicas).await;
+    let (idle, other) = (shard.connect().await, shard.connect().await);
+    time_to_lock(&idle).await;
+    let _lag = shard.impair_replication(Effect::Silence);
+    sleep(secs(12)).await;
+    shard.crash().await;
+    assert_at_most(time_to_lock(&other).await, USUAL_PAUSE);
+}

@@ -15,8 +15,17 @@ use crate::store::redis::wait;
 
 impl State {
     pub(super) fn become_idle(&mut self) {
-        self.member = None;
+        self.former = self.member.take();
         self.standing.on_idle();
+    }
+
+    /// Makes an idle client active again if another process of its master may be waiting for it.
+    pub(super) fn resume(&mut self, now: Timestamp) {
+        let former = self
+            .former
+            .take()
+            .filter(|it| !self.has_departed && it.may_be_remembered(now));
+        self.member = self.member.take().or(former);
     }
 
     pub(super) fn report_admission(&mut self, server: &str, lease: Duration, now: Timestamp) {
@@ -118,6 +127,7 @@ impl Roster {
     pub(in crate::store::redis) fn succeed(&self, old: &Self) {
         let (member, standing, has_departed) = {
             let old = &mut *old.state.lock();
+            old.resume(Clock::Boot.now());
             let taken = (old.member.take(), old.standing.clone(), old.has_departed);
             old.become_idle();
             taken

@@ -61,6 +61,8 @@ pub(crate) struct Roster {
 struct State {
     /// `None` while the client is idle.
     member: Option<Member>,
+    /// What an idle client needs if a new connection leads to a server that has missed its leave.
+    former: Option<Member>,
     standing: Standing,
     main: Option<Weak<dyn Link>>,
     /// The connection of the request that has last needed a reading.
@@ -185,6 +187,7 @@ impl Roster {
                 .server
                 .set_key(Some(roster_key(&self.settings.prefix)));
         }
+        state.resume(Clock::Boot.now());
         if let Some(member) = &mut state.member {
             member.on_reconnect();
         }

@@ -302,7 +302,9 @@ impl Roster {
         let replicas = {
             let state = &mut *self.state.lock();
             if let Some(member) = &mut state.member {
-                member.on_left(reading, sent_at, Clock::Boot.now());
+                let now = Clock::Boot.now();
+                member.on_left(reading, sent_at, now);
+                member.may_be_remembered_for(state.standing.entry_reach(), now);
             }
             state.standing.awaited_on_leaving(state.has_departed)
         };
