@@ -102,7 +102,10 @@ impl PermitSemaphore {
         }
     }
 
-    /// Sets the total number of permits with which this handle creates a missing semaphore.
+    /// Sets the number of permits.
+    ///
+    /// This handle gets no permit while that many are held, by any client. A deploy that lowers the size
+    /// therefore takes effect at once. Omit the size in a program that resizes the semaphore at run time.
     ///
     /// If the semaphore was never created, or was deleted or lost with the server's data, an
     /// acquire creates it in the same request. Permits that the store still records count toward
@@ -111,7 +114,7 @@ impl PermitSemaphore {
     ///
     /// An existing total is never changed. If it differs from `permits`, the client logs a warning
     /// at its first acquire. That check is one more request, which the client repeats after a
-    /// reconnect or a minute without an acquire. To resize a semaphore, call
+    /// reconnect or a minute without an acquire. To raise the limit, call
     /// [`set_permits`](Self::set_permits) and update the size in every program.
     ///
     /// `permits` must be between 1 and 2^53 - 1, and no acquire may request more. Otherwise the
@@ -449,7 +452,7 @@ impl PermitSemaphore {
         self.execute(|keys| Add(keys, permits)).await.map(drop)
     }
 
-    /// Returns the number of available permits.
+    /// Returns the number of available permits, within the handle's [`size`](Self::size).
     ///
     /// The result is negative if the total was reduced below the number of permits held.
     ///

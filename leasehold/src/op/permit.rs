@@ -29,7 +29,7 @@ const MISSING: i64 = -2;
 pub(crate) struct Keys {
     name: Name,
     permits_key: String,
-    /// The total of the semaphore while its count is missing.
+    /// The caller's limit for the held permits, and the total of the semaphore while its count is missing.
     size: Option<NonZeroU64>,
 }
 
@@ -48,6 +48,12 @@ impl Keys {
 
     fn size_arg(&self) -> u64 {
         self.size.map_or(0, NonZeroU64::get)
+    }
+
+    /// Returns how many more permits the size allows beside those that are `held`.
+    fn room(&self, held: i64) -> i64 {
+        let size = self.size.and_then(|it| i64::try_from(it.get()).ok());
+        size.map_or(i64::MAX, |size| size - held)
     }
 
     fn all(&self) -> KeyList<'_> {
@@ -261,10 +267,7 @@ impl Operation for Acquire {
     }
 
     fn args(&self, out: &mut Args<'_>) {
-        out.number(self.ttl.as_millis());
-        out.text(self.keys.name.semaphore_channel()).publish();
-        out.number(self.keys.size_arg());
-        ids(&self.hold, out);
+        self.args_with(out, true);
     }
 
     fn parse(raw: Raw) -> Result<Acquired> {
@@ -275,6 +278,21 @@ impl Operation for Acquire {
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
+        self.apply_with(state, true, now)
+    }
+}
+
+impl Acquire {
+    /// The size limits the held permits if the request `is_limited`.
+    fn args_with(&self, out: &mut Args<'_>, is_limited: bool) {
+        let size = self.keys.size_arg();
+        out.number(self.ttl.as_millis());
+        out.text(self.keys.name.semaphore_channel()).publish();
+        out.number(size).number(if is_limited { size } else { 0 });
+        ids(&self.hold, out);
+    }
+
+    fn apply_with(&self, state: &mut Keyspace, is_limited: bool, now: Now) -> Result<Acquired> {
         let mut pool = Pool::read_own(state, &self.keys)?;
         let restored = pool.restore(&self.keys);
         let Some(available) = pool.available else {
@@ -282,7 +300,9 @@ impl Operation for Acquire {
         };
         let (at, want) = (to_score(now.mono_ms), count(members(&self.hold)));
         let (present, live) = pool.count_of(&self.hold, at);
-        if live < want && available + pool.expired(at) + live < want {
+        let others = count(&pool.acquired) - pool.expired(at) - live;
+        let is_beyond_size = is_limited && self.keys.room(others) < want;
+        if live < want && (is_beyond_size || available + pool.expired(at) + live < want) {
             let left = pool.until_next_expiry(at);
             if let Some(size) = restored {
                 pool.write(state, &self.keys);
@@ -307,7 +327,7 @@ impl Operation for Acquire {
     }
 }
 
-/// Like [`Acquire`], for permits that the store has lost. If the semaphore is missing and has no size, it
+/// Like [`Acquire`], for permits that the store has lost, so the size is no limit. If the semaphore is missing and has no size, it
 /// adds them all the same. The total that creates it later then includes them. If the total lacks them,
 /// it adds them without changing the count.
 #[derive(Clone, Debug)]
@@ -327,7 +347,7 @@ impl Operation for Restore {
 
     fn args(&self, out: &mut Args<'_>) {
         out.text(if self.may_overdraw { "1" } else { "0" });
-        self.acquire.args(out);
+        self.acquire.args_with(out, false);
     }
 
     fn apply(&self, state: &mut Keyspace, now: Now) -> Result<Acquired> {
@@ -335,7 +355,7 @@ impl Operation for Restore {
         let wanted = count(members(hold));
         let mut overdraws = false;
         if self.may_overdraw || !Pool::read_own(state, keys)?.lacks(wanted, keys) {
-            let reply = self.acquire.apply(state, now)?;
+            let reply = self.acquire.apply_with(state, false, now)?;
             overdraws = self.may_overdraw && matches!(reply, Acquired::Busy(_));
             if reply != Acquired::Missing && !overdraws {
                 return Ok(reply);
@@ -537,7 +557,9 @@ impl Operation for Inspect {
             _ => -2,
         };
         Ok(Inspected {
-            available: pool.available.map_or(0, |available| available + expired),
+            available: pool
+                .available
+                .map_or(0, |it| self.keys.room(acquired - expired).min(it + expired)),
             acquired: acquired - expired,
             all: pool.available.map_or(0, |available| available + acquired),
             next_expiry: pool.until_next_expiry(now),

@@ -91,16 +91,9 @@ async fn waiting_for_a_missing_semaphore_warns_once() {
 #[tokio::test]
 async fn a_size_that_differs_from_the_total_warns_once() {
     let test = async |client: &Client, _: &Capture| {
-        let mut permits = vec![];
         for size in [5, 5, 2, 2] {
-            permits.push(
-                client
-                    .permit_semaphore("s")
-                    .size(size)
-                    .acquire()
-                    .await
-                    .unwrap(),
-            );
+            let semaphore = client.permit_semaphore("s").size(size);
+            semaphore.with(async |_| ()).await.unwrap();
         }
     };
     assert_warns("size_mismatch", &["s"], "set_permits(2)", test).await;

@@ -45,7 +45,7 @@ on_all_stores! {
     leases::a_permit_of_a_deleted_semaphore_is_lost,
     size::the_first_acquires_create_the_semaphore_once,
     size::queries_report_the_size_without_creating_the_semaphore,
-    size::an_existing_total_overrides_the_size,
+    size::the_lower_of_the_total_and_the_size_applies,
     size::a_restored_count_excludes_the_held_permits,
     size::a_waiter_restores_a_lost_count_after_a_release,
     size::a_sized_waiter_does_not_queue_behind_one_without_a_size,

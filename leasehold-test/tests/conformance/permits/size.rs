@@ -55,18 +55,46 @@ pub(super) async fn queries_report_the_size_without_creating_the_semaphore(kind:
     let client = store.client().await;
     assert_eq!(counts(&sized(&client, 3)).await, (3, 0, 3));
     assert!(sized(&client, 3).try_set_permits(5).await.unwrap());
-    assert_eq!(counts(&sized(&client, 3)).await, (5, 0, 5));
+    assert_eq!(counts(&sized(&client, 3)).await, (3, 0, 5));
 }
 
-pub(super) async fn an_existing_total_overrides_the_size(kind: Kind) {
+pub(super) async fn the_lower_of_the_total_and_the_size_applies(kind: Kind) {
     let (_store, one, two) = setup(kind, 0).await;
     let semaphore = sized(&two, 2);
     assert!(semaphore.try_acquire().await.optional().unwrap().is_none());
     assert_eq!(counts(&semaphore).await, (0, 0, 0));
     handle(&one).set_permits(5).await.unwrap();
     let permit = semaphore.acquire().await.unwrap();
-    assert_eq!(counts(&semaphore).await, (4, 1, 5));
+    assert_eq!(counts(&semaphore).await, (1, 1, 5));
+    assert!(
+        semaphore
+            .try_acquire_many(2)
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
+    let others = sized(&one, 5).acquire_many(3).await.unwrap();
+    let waiter = spawn(async move { semaphore.acquire().await });
+    waiters_parked(&two).await;
     permit.release().await.unwrap();
+    assert!(
+        sized(&two, 2)
+            .try_acquire()
+            .await
+            .optional()
+            .unwrap()
+            .is_none()
+    );
+    assert!(!waiter.is_finished());
+    others.release().await.unwrap();
+    step("the waiter", waiter)
+        .await
+        .unwrap()
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
 }
 
 pub(super) async fn a_restored_count_excludes_the_held_permits(kind: Kind) {

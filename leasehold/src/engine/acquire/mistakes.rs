@@ -1,5 +1,6 @@
 //! Reports mistakes that compile, and that would otherwise show only as a hang or a wrong limit.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use crate::engine::context::shared::Shared;
@@ -123,12 +124,18 @@ pub(crate) fn check_size(engine: &Engine, request: &AcquireRequest) {
         return;
     };
     compare_total(engine, request, "size_mismatch", size, |size, total| {
-        (size != total).then(|| {
-            format!(
-                "ignoring `size({size})`, because the semaphore has a total of {total}; either use \
-                 `size({total})`, or resize it with `set_permits({size})`"
-            )
-        })
+        let effect = match size.cmp(&total) {
+            Ordering::Equal => return None,
+            Ordering::Less => format!(
+                "`size({size})` keeps this handle from using all of the semaphore's {total} permits"
+            ),
+            Ordering::Greater => {
+                format!("ignoring `size({size})`, because the semaphore has a total of {total}")
+            }
+        };
+        Some(format!(
+            "{effect}; either use `size({total})`, or resize it with `set_permits({size})`"
+        ))
     });
 }
 

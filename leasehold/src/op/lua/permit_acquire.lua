@@ -7,12 +7,13 @@
 -- ARGV[2]  channel
 -- ARGV[3]  PUBLISH or SPUBLISH
 -- ARGV[4]  the total with which to create a missing semaphore, or 0 to not create it
--- ARGV     from the fifth: the permit IDs, 16 bytes each
+-- ARGV[5]  the most permits that may be held afterwards, or 0 for the total
+-- ARGV     from the sixth: the permit IDs, 16 bytes each
 -- reply    nil: acquired | -2: the semaphore is missing
 --          | else the ms until the next permit expires, or -1 if none will
 local count_key, permit_set = KEYS[1], KEYS[2]
 local ttl, channel, publish_command = tonumber(ARGV[1]), ARGV[2], ARGV[3]
-local size, ids = ARGV[4], {unpack(ARGV, 5)}
+local size, limit, ids = ARGV[4], tonumber(ARGV[5]), {unpack(ARGV, 6)}
 
 local time = read_time()
 local stored = redis.pcall('get', count_key)
@@ -46,7 +47,8 @@ for _, id in ipairs(ids) do
     live = live + (expiry and tonumber(expiry) > now and 1 or 0)
 end
 local expired = redis.call('zcount', permit_set, '-inf', now)
-if stored and available and (live == #ids or available + expired + live >= #ids) then
+local is_within_limit = limit == 0 or acquired - expired - live + #ids <= limit
+if stored and available and (live == #ids or is_within_limit and available + expired + live >= #ids) then
     -- The first write must be one that a server at maxmemory rejects.
     local subtracted = redis.pcall('decrby', count_key, #ids - present)
     if is_error(subtracted) then

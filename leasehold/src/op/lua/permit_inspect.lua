@@ -1,7 +1,7 @@
 -- Counts the permits of a semaphore and checks the given ones.
 -- KEYS[1]  the available count
 -- KEYS[2]  the acquired permits, scored by expiry in Unix ms
--- ARGV[1]  the total to assume for a missing semaphore, or 0 to report no permits
+-- ARGV[1]  the size, which limits the available permits and is the total of a missing semaphore, or 0
 -- ARGV     from the second: permit IDs, 16 bytes each
 -- reply    an array: the available, held and total numbers of permits; the ms until the first of
 --          the given permits expires, -1 if none will, or -2 if not all are held; the ms until
@@ -35,8 +35,9 @@ for _, id in ipairs(ids) do
 end
 local remaining = earliest >= NEVER and -1 or earliest > now and math.ceil(earliest - now) or -2
 local next_expiry = until_next_expiry(permit_set, now)
+local held = acquired - expired
 if not stored then
-    local held = acquired - expired
     return {size > 0 and size - held or 0, held, size, remaining, next_expiry}
 end
-return {available + expired, acquired - expired, available + acquired, remaining, next_expiry}
+local usable = size > 0 and math.min(available + expired, size - held) or available + expired
+return {usable, held, available + acquired, remaining, next_expiry}
