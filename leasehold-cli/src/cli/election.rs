@@ -41,6 +41,13 @@ pub(crate) struct Elect {
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) grace: Option<Duration>,
 
+    /// Keep the counter of terms forever
+    ///
+    /// By default, it expires a day after the last term has begun. Use this if Redisson's
+    /// RFencedLock shares the name.
+    #[arg(long, hide_short_help = true)]
+    pub(crate) keep_keys: bool,
+
     #[command(flatten)]
     pub(crate) signals: SignalArgs,
 

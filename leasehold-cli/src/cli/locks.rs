@@ -287,6 +287,13 @@ pub(crate) struct LockArgs {
     #[arg(long, hide_short_help = true)]
     pub(crate) fenced: bool,
 
+    /// Keep the token counter or the semaphore forever
+    ///
+    /// By default, each expires a day after its last use. Use this if Redisson shares the name, or
+    /// a program that gives the semaphore no size.
+    #[arg(long, hide_short_help = true)]
+    pub(crate) keep_keys: bool,
+
     /// Let readers go first, even while a writer waits
     ///
     /// A reader passes every waiting writer, and a writer lets new readers in while it waits. Use it

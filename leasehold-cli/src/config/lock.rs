@@ -29,6 +29,7 @@ pub(crate) struct LockSpec {
     pub(crate) kind: Kind,
     /// Whether each hold gets a fencing token.
     pub(crate) fenced: bool,
+    pub(crate) keep_keys: bool,
     pub(crate) prefer_readers: bool,
     pub(crate) prefer_writers: bool,
 }
@@ -83,6 +84,7 @@ impl LockSpec {
             names,
             kind,
             fenced,
+            keep_keys: args.keep_keys,
             prefer_readers: args.prefer_readers,
             prefer_writers: false,
         };

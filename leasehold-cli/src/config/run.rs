@@ -124,6 +124,7 @@ impl Run {
                 names: vec![elect.name],
                 kind: Kind::Mutex(Wire::Redisson),
                 fenced: true,
+                keep_keys: elect.keep_keys,
                 prefer_readers: false,
                 prefer_writers: false,
             },

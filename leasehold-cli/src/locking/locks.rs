@@ -51,27 +51,42 @@ macro_rules! acquire_within {
     };
 }
 
+/// Applies the settings of a [`LockSpec`] for tokens to a handle.
+macro_rules! with_tokens {
+    ($lock:expr, $spec:expr) => {
+        match ($spec.fenced, $spec.keep_keys) {
+            (true, true) => $lock.fenced().keep_keys(),
+            (true, false) => $lock.fenced(),
+            (false, _) => $lock,
+        }
+    };
+}
+pub(crate) use with_tokens;
+
 impl AnyLock {
     pub(crate) fn new(client: &Client, spec: &LockSpec, lease: LeaseMode) -> Self {
-        let (names, fenced) = (spec.names.iter(), spec.fenced);
+        let names = spec.names.iter();
         let rw_lock = |name: &String| rw_lock(client, spec, name);
         let locks = match spec.kind {
             Kind::Permit(permits) => {
                 let semaphore = client.permit_semaphore(&spec.names[0]).size(permits.into());
+                let semaphore = if spec.keep_keys {
+                    semaphore.keep_keys()
+                } else {
+                    semaphore
+                };
                 let semaphore = match lease {
                     LeaseMode::Fixed(lease) => semaphore.fixed_lease(lease),
                     LeaseMode::Renewed(ttl) => semaphore.ttl(ttl),
                 };
                 return Self::Permit(Box::new(semaphore), permits);
             }
-            Kind::Mutex(wire) => MultiLock::of(names.map(|name| {
-                let mutex = client.mutex(name).wire(wire);
-                if fenced { mutex.fenced() } else { mutex }
-            })),
-            Kind::Fair => MultiLock::of(names.map(|name| {
-                let mutex = client.fair_mutex(name);
-                if fenced { mutex.fenced() } else { mutex }
-            })),
+            Kind::Mutex(wire) => {
+                MultiLock::of(names.map(|name| with_tokens!(client.mutex(name).wire(wire), spec)))
+            }
+            Kind::Fair => {
+                MultiLock::of(names.map(|name| with_tokens!(client.fair_mutex(name), spec)))
+            }
             Kind::Read => MultiLock::of(names.map(|name| Member::Read(rw_lock(name)))),
             Kind::Write => MultiLock::of(names.map(|name| Member::Write(rw_lock(name)))),
         };
@@ -96,10 +111,8 @@ impl AnyLock {
             let message = "RedLock (several URLs) supports only one lock name and --kind mutex";
             return Err(Error::config(message));
         };
-        let mut lock = super::red_lock::handle(clients, store, name, wire == Wire::Plain);
-        if spec.fenced {
-            lock = lock.fenced();
-        }
+        let lock = super::red_lock::handle(clients, store, name, wire == Wire::Plain);
+        let lock = with_tokens!(lock, spec);
         Ok(Self::RedLock(match lease {
             LeaseMode::Fixed(lease) => lock.fixed_lease(lease),
             LeaseMode::Renewed(ttl) => lock.ttl(ttl),
@@ -119,7 +132,7 @@ impl AnyLock {
             }
             Self::Permit(semaphore, permits) => {
                 let start = Instant::now();
-                ensure_permits_with_retry(semaphore, *permits, wait_limit).await?;
+                check_total_with_retry(semaphore, *permits, wait_limit).await?;
                 let wait_limit = wait_limit.after(start.elapsed());
                 let guard =
                     acquire_within!(semaphore, wait_limit, acquire, try_acquire, try_acquire_for)?;
@@ -129,8 +142,8 @@ impl AnyLock {
     }
 }
 
-/// Calls [`ensure_permits`], and retries during an outage for as long as the wait limit allows.
-async fn ensure_permits_with_retry(
+/// Calls [`check_total`], and retries during an outage for as long as the wait limit allows.
+async fn check_total_with_retry(
     semaphore: &PermitSemaphore,
     permits: u32,
     wait_limit: WaitLimit,
@@ -142,7 +155,7 @@ async fn ensure_permits_with_retry(
     };
     let start = Instant::now();
     loop {
-        match ensure_permits(semaphore, permits).await {
+        match check_total(semaphore, permits).await {
             Err(error) if error.is_retryable() && start.elapsed() < timeout => {
                 sleep(RETRY_DELAY).await;
             }
@@ -151,11 +164,8 @@ async fn ensure_permits_with_retry(
     }
 }
 
-/// Creates the semaphore with `permits` permits, or checks that an existing one has that total.
-async fn ensure_permits(semaphore: &PermitSemaphore, permits: u32) -> Result<(), Error> {
-    if semaphore.try_set_permits(permits.into()).await? {
-        return Ok(());
-    }
+/// Checks that an existing semaphore has a total of `permits`, which is the size of the handle.
+async fn check_total(semaphore: &PermitSemaphore, permits: u32) -> Result<(), Error> {
     let total = semaphore.permits().await?;
     if total == i64::from(permits) {
         return Ok(());
@@ -280,10 +290,7 @@ impl AnyGuard {
 
 /// Returns the read-write lock `name`, with the settings of `spec`.
 pub(crate) fn rw_lock(client: &Client, spec: &LockSpec, name: &str) -> RwLock {
-    let mut lock = client.rw_lock(name);
-    if spec.fenced {
-        lock = lock.fenced();
-    }
+    let mut lock = with_tokens!(client.rw_lock(name), spec);
     // A waiting writer waits for the enclosing run, which waits for this one.
     let is_nested = spec.kind == Kind::Read && enclosing_reads().iter().any(|it| it == name);
     if spec.prefer_readers || is_nested {

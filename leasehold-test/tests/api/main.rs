@@ -16,6 +16,7 @@ mod engine;
 mod fork;
 mod full_disk;
 mod full_disk_random;
+mod idle_keys;
 mod lazy;
 mod local_batches;
 mod local_cleaner;

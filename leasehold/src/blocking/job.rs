@@ -119,9 +119,12 @@ impl Job {
         /// See the async [`fenced`](crate::Job::fenced).
         pub fn fenced(..);
 
-        /// Makes unused fencing token counters expire. See
+        /// Sets when unused fencing token counters expire. See
         /// [`Mutex::token_ttl`](crate::Mutex::token_ttl).
         pub fn token_ttl(..);
+
+        /// Keeps the fencing token counter forever. See [`Mutex::keep_keys`](crate::Mutex::keep_keys).
+        pub fn keep_keys(..);
     }
 
     /// Starts every period later by `offset`.

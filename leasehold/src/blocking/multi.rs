@@ -197,9 +197,12 @@ impl MultiLock {
         /// [`Mutex::fenced`](crate::Mutex::fenced).
         pub fn fenced(..);
 
-        /// Makes unused fencing token counters expire. See
+        /// Sets when unused fencing token counters expire. See
         /// [`Mutex::token_ttl`](crate::Mutex::token_ttl).
         pub fn token_ttl(..);
+
+        /// Keeps the fencing token counter forever. See [`Mutex::keep_keys`](crate::Mutex::keep_keys).
+        pub fn keep_keys(..);
     }
 
     fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {

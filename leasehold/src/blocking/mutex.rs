@@ -205,6 +205,9 @@ impl<O: Order> Mutex<O> {
         ///
         /// See the async [`token_ttl`](crate::Mutex::token_ttl).
         pub fn token_ttl(..);
+
+        /// Keeps the fencing token counter forever. See [`Mutex::keep_keys`](crate::Mutex::keep_keys).
+        pub fn keep_keys(..);
     }
 
     fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {

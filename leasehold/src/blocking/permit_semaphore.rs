@@ -140,6 +140,9 @@ impl PermitSemaphore {
         /// See the async [`PermitSemaphore::max_hold`](crate::PermitSemaphore::max_hold).
         pub fn max_hold(..);
 
+        /// Keeps the semaphore forever. See the async [`keep_keys`](crate::PermitSemaphore::keep_keys).
+        pub fn keep_keys(..);
+
         /// Sets how long [`acquire`](Self::acquire) keeps retrying while the store is unreachable.
         ///
         /// Defaults to 30 s.

@@ -246,6 +246,9 @@ impl RwLock {
         ///
         /// See the async [`token_ttl`](crate::RwLock::token_ttl).
         pub fn token_ttl(..);
+
+        /// Keeps the fencing token counter forever. See [`Mutex::keep_keys`](crate::Mutex::keep_keys).
+        pub fn keep_keys(..);
     }
 
     fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {

@@ -159,8 +159,11 @@ impl<T> ValueMutex<T> {
         /// Requests a [fencing token](crate::Mutex::fenced), for writes to other resources.
         pub fn fenced(..);
 
-        /// Makes the [fencing token counter expire](crate::Mutex::token_ttl).
+        /// Sets [when the fencing token counter expires](crate::Mutex::token_ttl).
         pub fn token_ttl(..);
+
+        /// Keeps the fencing token counter forever. See [`Mutex::keep_keys`](crate::Mutex::keep_keys).
+        pub fn keep_keys(..);
     }
 
     fn configure(self, set: impl Fn(&mut LockOptions)) -> Self {

@@ -310,9 +310,12 @@ impl Election {
         #[doc(alias = "outage_timeout")]
         pub fn outage(..);
 
-        /// Makes the counter of terms expire while it is unused. See
+        /// Sets when the unused counter of terms expires. See
         /// [`Mutex::token_ttl`](crate::Mutex::token_ttl).
         pub fn token_ttl(..);
+
+        /// Keeps the fencing token counter forever. See [`Mutex::keep_keys`](crate::Mutex::keep_keys).
+        pub fn keep_keys(..);
     }
 
     pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {

@@ -342,7 +342,7 @@ impl<O: Order> Mutex<O> {
 
         /// Makes the fencing token counter expire `ttl` after it last issued a token.
         ///
-        /// By default the counter is permanent, so a lock per order or user leaves one key each.
+        /// Defaults to a day, except that a counter which exists without a TTL keeps none.
         /// After it has expired, the next token comes from the store's clock.
         ///
         /// Requires [`fenced`](Self::fenced). `ttl` must be between 1 s and 100 years, and may be
@@ -357,20 +357,27 @@ impl<O: Order> Mutex<O> {
         ///   that far behind. Prefer hours to seconds.
         /// - **Do not share such a lock with Redisson's `RFencedLock`.** It restarts an expired
         ///   counter at 1, so the resource rejects its tokens until a Leasehold client acquires the
-        ///   lock again.
-        /// - **Use the setting in every Leasehold client of the lock.** A client without it makes
-        ///   the counter permanent again, unless it is ahead of the clock, until the next
-        ///   acquisition with the setting. Of different TTLs, the one that ends last applies.
-        ///   Tokens keep increasing in both cases.
+        ///   lock again. Use [`keep_keys`](Self::keep_keys) instead.
+        /// - **Of different TTLs, the one that ends last applies.** A client with [`keep_keys`](Self::keep_keys),
+        ///   or of release 0.1.6 without this setting, makes the counter permanent, unless that is ahead of the clock.
+        ///   Tokens keep increasing in each case.
         /// - **An expiring counter can be lost early.** A `volatile-*` eviction policy can evict
         ///   it, and the local store drops it at a reboot. That counts as
         ///   [data loss](crate::manual::fencing#limitations). The local store's default cleanup
         ///   does not depend on the clock, so prefer it there.
         ///
-        /// The local store cleans up by itself: once it stores more than 128 lock names, it deletes
+        /// The local store needs no TTL, and has none by default. Once it stores more than 128 lock names, it deletes
         /// the counters of free locks and remembers only the highest deleted token. The next token
         /// of each of those locks is above that number.
         pub fn token_ttl(..);
+
+        /// Keeps the fencing token counter forever, instead of for a day after its last token.
+        ///
+        /// Set this in every Leasehold client of a lock that Redisson's `RFencedLock` uses too. That restarts an
+        /// expired counter at 1, so the resource would reject its tokens. Overrides an earlier
+        /// [`token_ttl`](Self::token_ttl).
+        #[doc(alias = "persist")]
+        pub fn keep_keys(..);
     }
 
     pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {

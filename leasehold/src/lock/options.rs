@@ -13,7 +13,7 @@ use crate::engine::{
 };
 use crate::error::{Error, Result};
 use crate::model::{
-    Backoff, HoldId, Identity, IdentityRef, LeaseTerm, Name, Owner, Ttl, WaiterTtl,
+    Backoff, Expiry, HoldId, Identity, IdentityRef, LeaseTerm, Name, Owner, Ttl, WaiterTtl,
 };
 use crate::op::Inspected;
 use crate::op::count::{IDEMPOTENCY_TTL, RequestKeys};
@@ -45,6 +45,7 @@ pub(crate) struct LockOptions {
     pub(crate) owner: Option<Owner>,
     pub(crate) fenced: bool,
     pub(crate) token_ttl: Option<Duration>,
+    pub(crate) keeps_keys: bool,
     metric_label: MetricLabel,
     _guards: ProvedSend,
 }
@@ -85,6 +86,7 @@ impl LockOptions {
             owner: None,
             fenced: false,
             token_ttl: None,
+            keeps_keys: false,
             metric_label: MetricLabel::NONE,
             _guards: ProvedSend::default(),
         }
@@ -268,7 +270,7 @@ impl LockOptions {
         request.settings.min_hold = self.checked_min_hold(kind)?;
         // Readers get no token.
         request.settings.fenced = self.fenced && kind != Kind::Read;
-        request.settings.token_ttl = self.checked_token_ttl()?;
+        request.settings.expiry = self.checked_expiry(kind)?;
         request.settings.metric_label = self.metric_label;
         request.polling = self.polling.clone();
         request.owner = self.owner.clone();
@@ -297,7 +299,7 @@ impl LockOptions {
         Ok(request)
     }
 
-    fn checked_token_ttl(&self) -> Result<Option<Ttl>> {
+    fn checked_expiry(&self, kind: Kind) -> Result<Expiry> {
         if self.token_ttl.is_some() && !self.fenced {
             return Err(Error::invalid(
                 &["token_ttl"],
@@ -307,7 +309,13 @@ impl LockOptions {
                 ),
             ));
         }
-        self.token_ttl.map(Ttl::of_token).transpose()
+        // The local store removes idle token counters by itself, and needs no clock for that.
+        let is_swept = self.engine.directory().is_some() && !matches!(kind, Kind::Permits(_));
+        Ok(match self.token_ttl {
+            Some(ttl) => Expiry::After(Ttl::of_token(ttl)?),
+            None if self.keeps_keys || is_swept => Expiry::Never,
+            None => Expiry::IfNew,
+        })
     }
 
     fn checked_min_hold(&self, kind: Kind) -> Result<Option<Ttl>> {

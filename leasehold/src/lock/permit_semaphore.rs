@@ -45,7 +45,10 @@ const COUNT_LIMIT: u64 = 1 << 53;
 ///
 /// Without a size, the semaphore has no permits until a client calls
 /// [`try_set_permits`](Self::try_set_permits), and [`acquire`](Self::acquire) logs a warning and
-/// waits. The semaphore itself does not expire; remove it with [`delete`](Self::delete).
+/// waits.
+///
+/// A semaphore that an acquire has created expires a day after its last use. One whose total a call has set or
+/// changed does not; remove it with [`delete`](Self::delete).
 ///
 /// # Lease
 ///
@@ -251,6 +254,13 @@ impl PermitSemaphore {
         /// After `longest`, the client stops renewing and the permit expires within one TTL. By
         /// default there is no limit.
         pub fn max_hold(..);
+
+        /// Keeps a semaphore that has a [`size`](Self::size) forever, instead of for a day after its last use.
+        ///
+        /// Set this if Redisson or a handle without a size uses the semaphore too. Those would wait forever once it
+        /// has expired.
+        #[doc(alias = "persist")]
+        pub fn keep_keys(..);
 
         /// Sets how long [`acquire`](Self::acquire) keeps retrying while the store is unreachable.
         ///

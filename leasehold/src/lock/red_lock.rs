@@ -271,6 +271,9 @@ impl RedLock {
         /// [`Mutex::token_ttl`].
         pub fn token_ttl(..);
 
+        /// Keeps the fencing token counter forever. See [`Mutex::keep_keys`].
+        pub fn keep_keys(..);
+
         /// Sets whether waiters subscribe to notifications or poll. See
         /// [`Mutex::wait`](crate::Mutex::wait).
         pub fn wait(..);

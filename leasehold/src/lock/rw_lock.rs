@@ -375,6 +375,9 @@ impl RwLock {
         ///
         /// See [`Mutex::token_ttl`](crate::Mutex::token_ttl).
         pub fn token_ttl(..);
+
+        /// Keeps the fencing token counter forever. See [`Mutex::keep_keys`](crate::Mutex::keep_keys).
+        pub fn keep_keys(..);
     }
 
     pub(crate) fn configure(mut self, set: impl Fn(&mut LockOptions)) -> Self {

@@ -73,6 +73,12 @@ macro_rules! setters {
             self.configure(|options| options.token_ttl = Some(ttl))
         }
     };
+    (@keep_keys $(#[$attr:meta])*) => {
+        $(#[$attr])*
+        pub fn keep_keys(self) -> Self {
+            self.configure(|options| (options.keeps_keys, options.token_ttl) = (true, None))
+        }
+    };
 }
 
 pub(crate) use setters;

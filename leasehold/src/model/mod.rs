@@ -42,7 +42,7 @@ pub(crate) use recovery::{AbandonedFile, ListedHold};
 pub(crate) use side_key::SideKey;
 pub(crate) use time::{Now, Timestamp, millis};
 pub(crate) use token::Token;
-pub(crate) use ttl::Ttl;
+pub(crate) use ttl::{Expiry, Ttl};
 pub(crate) use unlocked::Unlocked;
 pub(crate) use wait::{Backoff, Wait};
 pub(crate) use waiter_ttl::WaiterTtl;

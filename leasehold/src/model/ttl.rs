@@ -9,7 +9,19 @@ use crate::error::{Error, Result};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct Ttl(u64);
 
+/// When a key expires that outlives the holds of its lock, such as a token counter or the count of a semaphore.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub(crate) enum Expiry {
+    #[default]
+    Never,
+    /// After [`Ttl::IDLE`], unless the key exists without a TTL. Another client may rely on such a key.
+    IfNew,
+    After(Ttl),
+}
+
 impl Ttl {
+    /// For how long an unused key is kept by default.
+    pub(crate) const IDLE: Self = Self(86_400_000);
     /// The default lease, which is the same as Redisson's watchdog timeout.
     pub(crate) const DEFAULT: Self = Self(30_000);
     /// A shorter lease would be used up by the safety margin and one round trip.

@@ -4,22 +4,25 @@ use super::check::{Expected, integer, parse_token};
 use super::keyspace::Value;
 use super::{Args, KeyList, Keyspace, Operation, Script, scripts};
 use crate::error::Result;
-use crate::model::{Name, Now, Token, Ttl};
+use crate::model::{Expiry, Name, Now, Token, Ttl};
 
 /// The clock floor rises by at least this much per millisecond.
 const TOKENS_PER_MS: u64 = 1_000;
 
-/// The key of a lock's fencing token counter, and its TTL if it expires.
+/// Stands for [`Expiry::IfNew`] in a script's arguments.
+const DEFAULT_TTL_ARG: &str = "idle";
+
+/// The key of a lock's fencing token counter, and when it expires.
 #[derive(Clone, Debug)]
 pub(crate) struct TokenKey {
     key: String,
-    ttl: Option<Ttl>,
+    expiry: Expiry,
 }
 
 impl TokenKey {
-    pub(crate) fn new(lock: &Name, ttl: Option<Ttl>) -> Self {
+    pub(crate) fn new(lock: &Name, expiry: Expiry) -> Self {
         let key = lock.token_key();
-        Self { key, ttl }
+        Self { key, expiry }
     }
 
     pub(super) fn as_str(&self) -> &str {
@@ -27,25 +30,37 @@ impl TokenKey {
     }
 
     pub(super) fn expires(&self) -> bool {
-        self.ttl.is_some()
+        self.expiry != Expiry::Never
     }
 
     /// Writes the TTL as a script's last argument, which is absent if the counter does not expire.
     pub(super) fn ttl_arg(&self, out: &mut Args<'_>) {
-        if let Some(ttl) = self.ttl {
-            out.number(ttl.as_millis());
+        match self.expiry {
+            Expiry::Never => {}
+            Expiry::IfNew => _ = out.text(DEFAULT_TTL_ARG),
+            Expiry::After(ttl) => _ = out.number(ttl.as_millis()),
+        }
+    }
+
+    /// Returns the TTL that the next write gives the counter.
+    fn ttl(&self, state: &Keyspace, now: Now) -> Option<Ttl> {
+        match self.expiry {
+            Expiry::Never => None,
+            Expiry::IfNew => (state.pttl(&self.key, now.mono_ms) != -1).then_some(Ttl::IDLE),
+            Expiry::After(ttl) => Some(ttl),
         }
     }
 
     /// Stores `token`. The TTL starts when the clock passes the token, so that the clock floor can
     /// replace an expired counter.
     fn write(&self, state: &mut Keyspace, token: u64, keep_ttl: bool, now: Now) {
-        if keep_ttl || self.expires() {
+        let ttl = self.ttl(state, now);
+        if keep_ttl || ttl.is_some() {
             state.replace(&self.key, Value::String(token.to_string()));
         } else {
             state.set_string(&self.key, &token.to_string());
         }
-        if let Some(ttl) = self.ttl {
+        if let Some(ttl) = ttl {
             let ahead_ms = token
                 .saturating_sub(clock_floor(now))
                 .div_ceil(TOKENS_PER_MS);
@@ -69,7 +84,8 @@ pub(crate) fn token(
     let last = state.text(key).map_err(|_| damaged())?;
     // If the hold's counter has expired, the local store substitutes its token floor, which has no
     // TTL and may be lower than earlier tokens.
-    let is_current = is_held && (counter.ttl.is_none() || state.pttl(key, now.mono_ms) != -1);
+    let is_current =
+        is_held && (counter.ttl(state, now).is_none() || state.pttl(key, now.mono_ms) != -1);
     if let (true, Some(text)) = (is_current, last) {
         return parse_token(text).map(Some).ok_or_else(damaged);
     }
@@ -128,7 +144,10 @@ mod tests {
 
     fn counter(ttl: Option<Ttl>) -> TokenKey {
         let key = "token".to_owned();
-        TokenKey { key, ttl }
+        TokenKey {
+            key,
+            expiry: ttl.map_or(Expiry::Never, Expiry::After),
+        }
     }
 
     fn mint(state: &mut Keyspace, epoch_us: u64) -> u64 {

@@ -13,7 +13,7 @@ use super::reply::{Acquired, Released, remaining};
 use super::{Args, KeyList, Keyspace, Operation, Raw, Reply, Script, scripts};
 use crate::error::Result;
 use crate::model::hold::permit_mark;
-use crate::model::{HoldId, Name, Now, Ttl};
+use crate::model::{Expiry, HoldId, Name, Now, Ttl, millis};
 
 /// How many more expired permits one acquire removes than it acquires.
 const MAX_RECLAIMED: usize = 100;
@@ -31,6 +31,8 @@ pub(crate) struct Keys {
     permits_key: String,
     /// The caller's limit for the held permits, and the total of the semaphore while its count is missing.
     size: Option<NonZeroU64>,
+    /// For how many ms after its last lease a semaphore with that size is kept, or 0 for ever.
+    idle_ms: u64,
 }
 
 impl Keys {
@@ -43,6 +45,32 @@ impl Keys {
             permits_key: name.permits_key(),
             name,
             size,
+            idle_ms: 0,
+        }
+    }
+
+    pub(crate) fn expiring(self, expiry: Expiry) -> Self {
+        let idle_ms = match expiry {
+            Expiry::Never => 0,
+            Expiry::IfNew | Expiry::After(_) => Ttl::IDLE.as_millis(),
+        };
+        Self { idle_ms, ..self }
+    }
+
+    /// Removes the TTL of the count, and keeps the permits from expiring with it.
+    fn keep_forever(&self, state: &mut Keyspace, now: Now) {
+        if let Some(count) = state.value(self.name.as_str()).cloned()
+            && state.pttl(self.name.as_str(), now.mono_ms) >= 0
+        {
+            state.put(self.name.as_str(), count);
+        }
+        self.cover_lease(state, millis(Ttl::MAX), now);
+    }
+
+    /// Keeps a TTL of the set of permits from ending a lease of `ttl_ms`.
+    fn cover_lease(&self, state: &mut Keyspace, ttl_ms: u64, now: Now) {
+        if state.pttl(&self.permits_key, now.mono_ms) >= 0 {
+            state.extend_ttl(&self.permits_key, ttl_ms, now.mono_ms);
         }
     }
 
@@ -246,6 +274,7 @@ pub(crate) fn extend_if_due(
     if live < present {
         pool.extend_ttl(hold, to_score(now.mono_ms.saturating_add(ttl_ms)));
         pool.write(state, &keys);
+        keys.cover_lease(state, ttl_ms, now);
     }
 }
 
@@ -289,7 +318,22 @@ impl Acquire {
         out.number(self.ttl.as_millis());
         out.text(self.keys.name.semaphore_channel()).publish();
         out.number(size).number(if is_limited { size } else { 0 });
+        out.number(self.keys.idle_ms);
         ids(&self.hold, out);
+    }
+
+    /// Lets the semaphore expire only if its total `is_size`, with which the next acquire would create it.
+    fn set_expiry(&self, state: &mut Keyspace, is_size: bool, now: Now) {
+        let Self { keys, ttl, .. } = self;
+        if is_size && keys.idle_ms > 0 {
+            state.extend_ttl(
+                keys.name.as_str(),
+                keys.idle_ms + ttl.as_millis(),
+                now.mono_ms,
+            );
+        } else {
+            keys.keep_forever(state, now);
+        }
     }
 
     fn apply_with(&self, state: &mut Keyspace, is_limited: bool, now: Now) -> Result<Acquired> {
@@ -300,12 +344,14 @@ impl Acquire {
         };
         let (at, want) = (to_score(now.mono_ms), count(members(&self.hold)));
         let (present, live) = pool.count_of(&self.hold, at);
+        let total = available + count(&pool.acquired);
         let others = count(&pool.acquired) - pool.expired(at) - live;
         let is_beyond_size = is_limited && self.keys.room(others) < want;
         if live < want && (is_beyond_size || available + pool.expired(at) + live < want) {
             let left = pool.until_next_expiry(at);
             if let Some(size) = restored {
                 pool.write(state, &self.keys);
+                self.set_expiry(state, true, now);
                 state.publish(self.keys.name.semaphore_channel(), size.to_string());
             }
             return Ok(Acquired::Busy(left));
@@ -315,8 +361,16 @@ impl Acquire {
         let new_count = available - (want - present) + reclaimed;
         pool.available = Some(new_count);
         pool.write(state, &self.keys);
-        if let Ok(left) = u64::try_from(state.pttl(self.keys.name.as_str(), now.mono_ms)) {
-            state.extend_ttl(&self.keys.permits_key, left, now.mono_ms);
+        let name = self.keys.name.as_str();
+        if restored.is_some() || (self.keys.size.is_some() && state.pttl(name, now.mono_ms) >= 0) {
+            self.set_expiry(state, self.keys.room(total) == 0, now);
+        }
+        if let Ok(left) = u64::try_from(state.pttl(name, now.mono_ms)) {
+            state.extend_ttl(
+                &self.keys.permits_key,
+                left.max(self.ttl.as_millis()),
+                now.mono_ms,
+            );
         }
         if reclaimed > 0 && new_count > 0 {
             state.publish(self.keys.name.semaphore_channel(), new_count.to_string());
@@ -477,6 +531,7 @@ impl Operation for Batch {
             if let Some(ttl) = renewal.ttl.filter(|_| held) {
                 pool.extend_ttl(&renewal.hold, end(ttl, now));
                 pool.write(state, keys);
+                keys.cover_lease(state, ttl.as_millis(), now);
             }
             held
         };
@@ -603,8 +658,8 @@ macro_rules! sets {
                 true
             }
 
-            fn apply(&self, state: &mut Keyspace, _now: Now) -> Result<bool> {
-                set(state, &self.0, $mode, self.1)
+            fn apply(&self, state: &mut Keyspace, now: Now) -> Result<bool> {
+                set(state, &self.0, $mode, self.1, now)
             }
         }
     };
@@ -615,10 +670,13 @@ sets!(SetAll, "all", true);
 sets!(SetNew, "new", false);
 sets!(Add, "more", false);
 
-fn set(state: &mut Keyspace, keys: &Keys, mode: &str, number: i64) -> Result<bool> {
+fn set(state: &mut Keyspace, keys: &Keys, mode: &str, number: i64, now: Now) -> Result<bool> {
     let mut pool = Pool::read_own(state, keys)?;
     let before = pool.available;
     if mode == "new" && before.is_some() {
+        if state.pttl(keys.name.as_str(), now.mono_ms) >= 0 {
+            keys.keep_forever(state, now);
+        }
         return Ok(false);
     }
     let restored = pool.restore(keys).filter(|_| mode == "more");
@@ -631,6 +689,7 @@ fn set(state: &mut Keyspace, keys: &Keys, mode: &str, number: i64) -> Result<boo
     }
     pool.available = Some(after);
     pool.write(state, keys);
+    keys.keep_forever(state, now);
     if before != Some(after) && (mode != "more" || number > 0) {
         state.publish(keys.name.semaphore_channel(), number.to_string());
     } else if let Some(size) = restored {

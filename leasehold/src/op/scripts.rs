@@ -35,7 +35,7 @@ macro_rules! fragments {
             fragments!(token_floor),
             function!(
                 "fencing_token(key, is_held, ttl)",
-                fragments!(read_time, token_mint, blame, integer, token_expiry, token_check)
+                fragments!(read_time, token_ttl, token_mint, blame, integer, token_expiry, token_check)
             )
         )
     };
@@ -129,7 +129,7 @@ scripts! {
     MUTEX_INSPECT = mutex_inspect: [damaged, probe_hash, hold_count, hold];
     RENEW = renew: [errors, probe_hash, hold_count, extend];
     MULTI_ACQUIRE = multi_acquire: [errors, damaged, blame, probe_hash, hold_count, hold];
-    TOKEN_RAISE = token_raise: [errors, damaged, blame, integer, token_expiry, read_time];
+    TOKEN_RAISE = token_raise: [errors, damaged, blame, integer, token_ttl, token_expiry, read_time];
     PLAIN_ACQUIRE = plain_acquire: [damaged, fencing_token];
     PLAIN_RELEASE = plain_release: [];
     PLAIN_MIN_HOLD = plain_min_hold: [errors, publish];
@@ -182,14 +182,14 @@ scripts! {
     COUNTER_ADD = counter_add: [errors, damaged, blame];
     FLOAT_ADD = float_add: [errors, damaged, float];
     COUNTER_REPLACE = counter_replace: [errors, damaged, integer, float, number];
-    PERMIT_ACQUIRE = permit_acquire: [permit_helpers, permit_expiry, time, format, publish];
+    PERMIT_ACQUIRE = permit_acquire: [permit_helpers, permit_expiry, time, format, permit_keep, publish];
     PERMIT_RESTORE = permit_restore: [
-        permit_helpers, permit_expiry, time, format, publish, acquire_permits
+        permit_helpers, permit_expiry, time, format, permit_keep, publish, acquire_permits
     ];
     PERMIT_RELEASE = permit_release: [permit_helpers, time, publish];
     PERMIT_RENEW = permit_renew: [errors, time, format];
     PERMIT_INSPECT = permit_inspect: [permit_helpers, permit_expiry, time];
-    PERMIT_SET = permit_set: [permit_helpers, format, publish];
+    PERMIT_SET = permit_set: [permit_helpers, format, permit_keep, publish];
     PERMIT_DELETE = permit_delete: [permit_helpers];
     RW_READ = rw_read: [rw_header, rw_hint, rw_join, rw_helpers, rw_hint_upkeep];
     RW_WRITE = rw_write: [

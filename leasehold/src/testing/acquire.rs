@@ -5,15 +5,15 @@ use std::time::Duration;
 use super::call::{Call, Form, Reply, RwCall, acquired, run_in_form};
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::model::{HoldId, Name, Ttl};
+use crate::model::{Expiry, HoldId, Name, Ttl};
 use crate::op::fence::TokenKey;
 use crate::op::{fair, mutex, plain, queue, rw};
 
-/// Runs an acquire. With a `token_ttl`, it is fenced.
+/// Runs an acquire. With an `expiry`, it is fenced.
 pub(super) async fn call(
     client: &Client,
     call: &Call,
-    token_ttl: Option<Ttl>,
+    expiry: Option<Expiry>,
     form: Form,
 ) -> Result<Reply> {
     let mut mutex = match call {
@@ -62,8 +62,8 @@ pub(super) async fn call(
             )));
         }
     };
-    if token_ttl.is_some() {
-        mutex.token_key = Some(TokenKey::new(&mutex.name, token_ttl));
+    if let Some(expiry) = expiry {
+        mutex.token_key = Some(TokenKey::new(&mutex.name, expiry));
     }
     match call {
         Call::FairAcquire { place, .. } => {
@@ -90,7 +90,7 @@ pub(super) fn new_hold(
 ) -> Result<mutex::Acquire> {
     let name = Name::new(name)?;
     Ok(mutex::Acquire {
-        token_key: fenced.then(|| TokenKey::new(&name, None)),
+        token_key: fenced.then(|| TokenKey::new(&name, Expiry::Never)),
         name,
         hold,
         count: 1,

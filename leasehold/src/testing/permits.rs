@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 use super::call::{PermitCall, Reply, acquired, debug_reply, released, renewals, run};
 use crate::client::Client;
 use crate::error::Result;
-use crate::model::{Name, Ttl};
+use crate::model::{Expiry, Name, Ttl};
 use crate::op::permit::{
     Acquire, Add, Batch, Delete, Inspect, Inspected, Keys, Release, Restore, SetAll, SetNew,
 };
@@ -15,7 +15,8 @@ pub(super) async fn call(
     call: PermitCall,
     size: Option<NonZeroU64>,
 ) -> Result<Reply> {
-    let keys = |name: String| Name::new(&name).map(|name| Keys::sized(name, size));
+    let keys =
+        |name: String| Name::new(&name).map(|name| Keys::sized(name, size).expiring(Expiry::IfNew));
     match call {
         PermitCall::Acquire { name, hold, ttl } => {
             let (keys, ttl) = (keys(name)?, Ttl::fixed(ttl)?);

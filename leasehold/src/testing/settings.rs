@@ -7,7 +7,7 @@ use super::call::{Call, Form, PermitCall, Reply, debug_reply, run};
 use super::{acquire, permits};
 use crate::client::Client;
 use crate::error::Result;
-use crate::model::{Name, Token, Ttl};
+use crate::model::{Expiry, Name, Token, Ttl};
 use crate::op::fence::{Raise, TokenKey};
 
 /// Runs a raw operation as a handle with this [`size`](crate::PermitSemaphore::size) would.
@@ -30,7 +30,7 @@ pub async fn call_with_token_ttl(
     call: &Call,
     token_ttl: Duration,
 ) -> Result<Reply> {
-    acquire::call(client, call, Some(Ttl::of_token(token_ttl)?), Form::Script).await
+    acquire::call(client, call, Some(expiry_of(token_ttl)?), Form::Script).await
 }
 
 /// Raises the fencing token counter of the lock `name` to `token`, as a RedLock does.
@@ -44,7 +44,15 @@ pub async fn raise_token(
     token: Token,
     token_ttl: Option<Duration>,
 ) -> Result<Reply> {
-    let ttl = token_ttl.map(Ttl::of_token).transpose()?;
-    let counter = TokenKey::new(&Name::new(name)?, ttl);
+    let expiry = token_ttl.map(expiry_of).transpose()?;
+    let counter = TokenKey::new(&Name::new(name)?, expiry.unwrap_or_default());
     run(client, &Raise { counter, token }, debug_reply).await
+}
+
+/// A `token_ttl` of zero stands for the default.
+fn expiry_of(token_ttl: Duration) -> Result<Expiry> {
+    if token_ttl.is_zero() {
+        return Ok(Expiry::IfNew);
+    }
+    Ttl::of_token(token_ttl).map(Expiry::After)
 }

@@ -32,6 +32,11 @@ pub(super) async fn campaign(
 ) -> Result<AnyGuard, Error> {
     let name = &task.locks.names[0];
     let election = client.election(name);
+    let election = if task.locks.keep_keys {
+        election.keep_keys()
+    } else {
+        election
+    };
     let election = election.ttl(task.lease.length()).outage(OUTAGE_TIMEOUT);
     let mut next_report = Instant::now();
     let mut access = if has_led {

@@ -14,7 +14,7 @@ use leasehold::{Client, Error, LockKind, Member, MultiLock, OptionalExtension};
 use tokio::time::{Instant, sleep_until};
 
 use crate::config::{Kind, Run, WaitLimit};
-use crate::locking::locks::{AnyGuard, AnyLock, rw_lock};
+use crate::locking::locks::{AnyGuard, AnyLock, rw_lock, with_tokens};
 
 /// How often to retry a rejected request if no lock has changed its kind. Either the holder has
 /// left in the meantime, or the error has another cause.
@@ -79,10 +79,8 @@ pub(super) async fn acquire(
 fn locks(client: &Client, task: &Run, other_kind: &[&String]) -> AnyLock {
     let spec = &task.locks;
     let member = |name: &String| {
-        let (mut mutex, rw_lock) = (client.mutex(name), rw_lock(client, spec, name));
-        if spec.fenced {
-            mutex = mutex.fenced();
-        }
+        let mutex = with_tokens!(client.mutex(name), spec);
+        let rw_lock = rw_lock(client, spec, name);
         match (spec.kind == Kind::Read, other_kind.contains(&name)) {
             (true, false) => Member::Read(rw_lock),
             (false, true) => Member::Write(rw_lock),

@@ -13,7 +13,7 @@ use crate::command::job::{claiming_run, run_text};
 use crate::config::{JobSpec, Periods, Run, WaitLimit};
 use crate::exit::Exit;
 use crate::locking::acquisition::Attempt;
-use crate::locking::locks::AnyGuard;
+use crate::locking::locks::{AnyGuard, with_tokens};
 use crate::output::{format_duration, format_time, notice};
 use crate::warnings::warn;
 
@@ -52,7 +52,7 @@ fn job(client: &Client, task: &Run, spec: &JobSpec, periods: &Periods) -> Job {
     if spec.interrupted_code.is_some() {
         job = job.stand_by();
     }
-    if task.locks.fenced { job.fenced() } else { job }
+    with_tokens!(job, task.locks)
 }
 
 /// Claims the job's current period.

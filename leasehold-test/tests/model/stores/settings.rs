@@ -2,6 +2,8 @@
 
 use std::num::NonZeroU64;
 
+use std::time::Duration;
+
 use leasehold::testing::{Call, PermitCall, RwCall};
 use leasehold::{HoldId, Token};
 use leasehold_test::Random;
@@ -108,18 +110,28 @@ fn random_acquire(random: &mut Random, names: &Names) -> (Call, Call) {
     (acquire, free)
 }
 
+/// Selects the default expiry of a token counter.
+const DEFAULT_TTL: Duration = Duration::ZERO;
+
 fn token_step(random: &mut Random, names: &Names) -> Step {
     let (acquire, free) = random_acquire(random, names);
     let raised = raised_lock(names);
     match random.between(0, 16) {
         0..3 => Foreign::age(random).into(),
         3 => Foreign::overwrite(random, &SideKey::Token.of(raised)).into(),
-        4..9 => Request::Expiring(acquire, random_ttl(random)).into(),
+        4..7 => Request::Expiring(acquire, random_ttl(random)).into(),
+        7..9 => Request::Expiring(acquire, DEFAULT_TTL).into(),
         9 => acquire.into(),
         10..14 => free.into(),
         _ => {
             let token = Token::new(*random.one_of(&[2, 5, 1 << 60, (1 << 60) + 1]));
-            let ttl = Some(random_ttl(random)).filter(|_| random.between(0, 4) > 0);
+            let ttls = [
+                None,
+                Some(DEFAULT_TTL),
+                Some(random_ttl(random)),
+                Some(random_ttl(random)),
+            ];
+            let ttl = *random.one_of(&ttls);
             Request::RaiseToken(raised.clone(), token, ttl).into()
         }
     }

@@ -174,7 +174,7 @@ pub(super) fn request_beside(owned: &OwnedHold, kind: Kind) -> AcquireRequest {
     request.owner = owned.owner().cloned();
     request.settings.metric_label = hold.spec.settings.metric_label;
     // A reader keeps this for a later upgrade.
-    request.settings.token_ttl = hold.spec.settings.token_ttl;
+    request.settings.expiry = hold.spec.settings.expiry;
     request
 }
 

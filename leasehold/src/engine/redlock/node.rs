@@ -347,7 +347,7 @@ impl Node {
         token: Token,
         deadline: Timestamp,
     ) -> impl Future<Output = Result<Token>> + Send + use<> {
-        let counter = TokenKey::new(&self.request.name, self.request.settings.token_ttl);
+        let counter = TokenKey::new(&self.request.name, self.request.settings.expiry);
         let op = Raise { counter, token };
         let shared = Arc::clone(&self.engine.shared);
         let clock = shared.clock;

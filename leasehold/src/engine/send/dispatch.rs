@@ -80,7 +80,7 @@ pub(crate) fn acquire(
         token_key: spec
             .settings
             .fenced
-            .then(|| TokenKey::new(&spec.name, spec.settings.token_ttl)),
+            .then(|| TokenKey::new(&spec.name, spec.settings.expiry)),
     };
     match spec.kind {
         Kind::Mutex => acquire_mutex(store, spec, exclusive(name, hold), options),
@@ -102,7 +102,7 @@ pub(crate) fn acquire(
         }
         Kind::Write => acquire_write(store, exclusive(name, hold), args, options),
         Kind::Permits(_) => {
-            let keys = permit::Keys::sized(name, spec.settings.size);
+            let keys = permit::Keys::sized(name, spec.settings.size).expiring(spec.settings.expiry);
             store.submit(permit::Acquire { keys, hold, ttl }, options)
         }
         Kind::Semaphore(permits) => {
@@ -212,7 +212,7 @@ pub(crate) fn restore(
             acquire_write(store, exclusive(name, hold), &args, options)
         }
         Kind::Permits(_) => {
-            let keys = permit::Keys::sized(name, spec.settings.size);
+            let keys = permit::Keys::sized(name, spec.settings.size).expiring(spec.settings.expiry);
             let op = permit::Restore {
                 acquire: permit::Acquire { keys, hold, ttl },
                 may_overdraw: mode == Restore::Displacing,

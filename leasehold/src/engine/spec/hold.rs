@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use super::kind::Kind;
 use super::value::ValueState;
 use crate::model::roster::Lease;
-use crate::model::{HoldId, LeaseTerm, Name, Timestamp, Ttl};
+use crate::model::{Expiry, HoldId, LeaseTerm, Name, Timestamp, Ttl};
 use crate::store::recovery::Entry;
 use crate::store::{HoldFile, InFlight, RequestOptions};
 use crate::telemetry::MetricLabel;
@@ -18,9 +18,9 @@ pub(crate) struct HoldSettings {
     pub(crate) min_hold: Option<Ttl>,
     /// Whether the store must issue a fencing token.
     pub(crate) fenced: bool,
-    /// The TTL of the fencing token counter, if it expires.
-    pub(crate) token_ttl: Option<Ttl>,
-    /// For a permit semaphore, the total with which to create it if it is missing.
+    /// When the fencing token counter expires, or a semaphore that has a size.
+    pub(crate) expiry: Expiry,
+    /// For a permit semaphore, the most permits that may be held, and the total with which to create it.
     pub(crate) size: Option<NonZeroU64>,
     /// A new reader does not wait behind waiting writers.
     pub(crate) passes_writers: bool,

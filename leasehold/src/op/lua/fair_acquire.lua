@@ -6,7 +6,7 @@
 -- ARGV[2]  target hold count, as for a mutex
 -- ARGV[3]  TTL in ms, as for a mutex
 -- ARGV[4]  waiter TTL in ms, or 0 to not join the queue
--- ARGV[5]  the counter's TTL in ms, if it expires
+-- ARGV[5]  the counter's TTL in ms or `idle`, if it expires
 -- reply    as for a mutex, or -6: another waiter is first
 --          | an array with a hold ID: queued directly behind this waiter of the same client
 local token_key = KEYS[5]

@@ -7,7 +7,7 @@
 -- ARGV[2]  target hold count; the stored count must equal it or be one less
 -- ARGV[3]  TTL in ms; a longer TTL is kept
 -- ARGV[4]  'write' for the write lock of a read-write lock
--- ARGV[5]  the counter's TTL in ms, if it expires
+-- ARGV[5]  the counter's TTL in ms or `idle`, if it expires
 -- reply    nil: acquired | a string: acquired, with this token | -3: the hold is lost
 --          | else the holder's TTL in ms, or -1
 local token_key = KEYS[2]

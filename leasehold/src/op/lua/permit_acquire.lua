@@ -8,12 +8,13 @@
 -- ARGV[3]  PUBLISH or SPUBLISH
 -- ARGV[4]  the total with which to create a missing semaphore, or 0 to not create it
 -- ARGV[5]  the most permits that may be held afterwards, or 0 for the total
--- ARGV     from the sixth: the permit IDs, 16 bytes each
+-- ARGV[6]  with a total: for how many ms after the lease the semaphore is kept, or 0 for ever
+-- ARGV     from the seventh: the permit IDs, 16 bytes each
 -- reply    nil: acquired | -2: the semaphore is missing
 --          | else the ms until the next permit expires, or -1 if none will
 local count_key, permit_set = KEYS[1], KEYS[2]
 local ttl, channel, publish_command = tonumber(ARGV[1]), ARGV[2], ARGV[3]
-local size, limit, ids = ARGV[4], tonumber(ARGV[5]), {unpack(ARGV, 6)}
+local size, limit, idle, ids = ARGV[4], tonumber(ARGV[5]), tonumber(ARGV[6]), {unpack(ARGV, 7)}
 
 local time = read_time()
 local stored = redis.pcall('get', count_key)
@@ -32,7 +33,9 @@ local payload = not stored and size ~= '0' and size
 if payload then
     -- The total includes the permits that have outlived the count.
     stored = format_integer(tonumber(size) - acquired)
-    local created = redis.pcall('set', count_key, stored)
+    count_ttl = idle > 0 and idle + ttl or -1
+    local created = idle > 0 and redis.pcall('set', count_key, stored, 'px', format_integer(count_ttl))
+        or set_forever(count_key, permit_set, tonumber(stored))
     if is_error(created) then
         return created
     end
@@ -62,9 +65,19 @@ if stored and available and (live == #ids or is_within_limit and available + exp
             return added
         end
     end
-    -- If the count has a TTL, the set expires with it.
-    if count_ttl > 0 and redis.call('pttl', permit_set) < count_ttl then
-        redis.pcall('pexpire', permit_set, format_integer(count_ttl))
+    if count_ttl > 0 and size ~= '0' then
+        -- After an expiry, the size would replace any other total.
+        if idle == 0 or available + acquired ~= tonumber(size) then
+            count_ttl = -1
+            set_forever(count_key, permit_set, subtracted)
+        elseif count_ttl < idle + ttl then
+            count_ttl = idle + ttl
+            redis.pcall('pexpire', count_key, format_integer(count_ttl))
+        end
+    end
+    -- If the count has a TTL, the set expires with it, but not before this lease.
+    if count_ttl > 0 and redis.call('pttl', permit_set) < math.max(count_ttl, ttl) then
+        redis.pcall('pexpire', permit_set, format_integer(math.max(count_ttl, ttl)))
     end
     local reclaimed = math.min(expired - present + live, 100 + #ids)
     local new_count = reclaimed > 0 and redis.pcall('incrby', count_key, reclaimed)

@@ -8,7 +8,7 @@
 -- ARGV     from the second: as for the script that acquires permits
 -- reply    as for that script, except that the semaphore is never missing
 local count_key, permit_set = KEYS[1], KEYS[2]
-local may_overdraw, ttl, size, ids = ARGV[1] == '1', tonumber(ARGV[2]), tonumber(ARGV[5]), {unpack(ARGV, 7)}
+local may_overdraw, ttl, size, ids = ARGV[1] == '1', tonumber(ARGV[2]), tonumber(ARGV[5]), {unpack(ARGV, 8)}
 
 local failure = probe_zset(permit_set)
 if failure then

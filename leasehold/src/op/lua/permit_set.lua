@@ -1,5 +1,5 @@
 -- Sets or changes the total number of permits of a semaphore, and notifies the waiters.
--- Not idempotent, except in the mode `all`. The count keeps its TTL.
+-- Not idempotent, except in the mode `all`. The semaphore loses any TTL, because nobody could restore this total.
 -- KEYS[1]  the available count
 -- KEYS[2]  the acquired permits
 -- ARGV[1]  new: set it if the semaphore is missing | all: set it | more: add to it
@@ -31,10 +31,15 @@ if not old_count or math.abs(new_count) >= 9007199254740992 or mode == 'new' and
     elseif not old_count then
         return read_error or damaged(count_key, 'permits')
     end
-    return stored and mode == 'new' and 0 or damaged(count_key, 'range')
+    if not stored or mode ~= 'new' then
+        return damaged(count_key, 'range')
+    elseif redis.call('pttl', count_key) >= 0 then
+        set_forever(count_key, permit_set, old_count)
+    end
+    return 0
 end
 -- The first write must be one that a server at maxmemory rejects.
-local written = redis.pcall('set', count_key, format_integer(new_count), 'keepttl')
+local written = set_forever(count_key, permit_set, new_count)
 if is_error(written) then
     return written
 end

@@ -4,7 +4,7 @@
 -- KEYS[2]  the fencing token counter, if fenced
 -- ARGV[1]  hold ID
 -- ARGV[2]  TTL in ms; a longer TTL is kept
--- ARGV[3]  the counter's TTL in ms, if it expires
+-- ARGV[3]  the counter's TTL in ms or `idle`, if it expires
 -- reply    nil: acquired | a string: acquired, with this token | else the holder's TTL in ms, or -1
 local lock, token_key = KEYS[1], KEYS[2]
 local hold, ttl = ARGV[1], ARGV[2]

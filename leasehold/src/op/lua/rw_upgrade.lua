@@ -8,7 +8,7 @@
 -- ARGV[2]  the read hold's ID
 -- ARGV[3]  TTL in ms; a longer TTL is kept
 -- ARGV[4]  the prefix of the lease keys
--- ARGV[5]  TTL of the fencing token counter in ms, if it expires
+-- ARGV[5]  TTL of the fencing token counter in ms or `idle`, if it expires
 -- reply    nil: acquired | a string: acquired, with this token | -3: the read hold is lost
 --          | 0: call again | else the lock's TTL in ms, or -1
 local lock, first_key, token_key = KEYS[1], KEYS[2], KEYS[3]

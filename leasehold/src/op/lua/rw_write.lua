@@ -8,7 +8,7 @@
 -- ARGV[2]  TTL in ms
 -- ARGV[3]  the writer's member in the intents
 -- ARGV[4]  TTL of the intents in ms
--- ARGV[5]  TTL of the fencing token counter in ms, if it expires
+-- ARGV[5]  TTL of the fencing token counter in ms or `idle`, if it expires
 -- reply    as for the mutex script
 local lock, intents, token_key = KEYS[1], KEYS[2], KEYS[3]
 local field, ttl, intent, intent_ttl = ARGV[1], ARGV[2], ARGV[3], ARGV[4]

@@ -1,10 +1,10 @@
 -- Raises a fencing token counter to a token that another server issued. Idempotent.
 -- KEYS[1]  the fencing token counter
 -- ARGV[1]  the token
--- ARGV[2]  the counter's TTL in ms, if it expires
+-- ARGV[2]  the counter's TTL in ms or `idle`, if it expires
 -- reply    1: raised | 0: it was at least that high
 local counter = KEYS[1]
-local token, ttl = ARGV[1], ARGV[2]
+local token, ttl = ARGV[1], token_ttl(counter, ARGV[2])
 
 -- GETEX without options changes nothing, but a replica rejects it.
 local stored = redis.pcall('getex', counter)

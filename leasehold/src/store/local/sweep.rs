@@ -280,6 +280,7 @@ fn shuffled(mut paths: Vec<PathBuf>) -> Vec<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::Expiry;
     use crate::model::{ClientId, Ttl};
     use crate::op::fence::TokenKey;
     use crate::op::mutex::Acquire;
@@ -317,7 +318,7 @@ mod tests {
             hold: ClientId::random().hold(1),
             count: 1,
             ttl: Ttl::DEFAULT,
-            token_key: Some(TokenKey::new(&Name::new("x").unwrap(), None)),
+            token_key: Some(TokenKey::new(&Name::new("x").unwrap(), Expiry::Never)),
         };
         let epoch = Now::new(Clock::Boot.now(), Duration::ZERO);
         let applied = sweeper
@@ -336,7 +337,7 @@ mod tests {
         floor.raise(500).unwrap();
         let name = Name::new("x").unwrap();
         let acquire = Acquire {
-            token_key: Some(TokenKey::new(&name, Some(Ttl::DEFAULT))),
+            token_key: Some(TokenKey::new(&name, Expiry::After(Ttl::DEFAULT))),
             name,
             hold: ClientId::random().hold(1),
             count: 1,
