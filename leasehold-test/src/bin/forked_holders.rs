@@ -1,7 +1,8 @@
 //! Forks two children in turn, each of which tries a fenced lock and exits without releasing it.
 //!
 //! Usage: `forked_holders URL before|after`. The second argument says whether the client is created
-//! before or after the fork. Each child prints its hold ID and token, or `busy`.
+//! before or after the fork. Each child prints its hold ID and token, or `busy`. It then writes
+//! a value, and prints what the store has.
 #![allow(clippy::expect_used, clippy::print_stdout, reason = "test helper")]
 
 use fork::Fork;
@@ -12,7 +13,7 @@ fn main() {
     let url = std::env::args().nth(1).expect("no URL");
     let is_before = std::env::args().nth(2).expect("no mode") == "before";
     let inherited = is_before.then(|| connect(&url));
-    for _ in 0..2 {
+    for values in [&["a", "b"][..], &["c"]] {
         match fork::fork().expect("cannot fork") {
             Fork::Parent(child) => drop(fork::waitpid(child)),
             Fork::Child => {
@@ -26,10 +27,24 @@ fn main() {
                     Some(guard) => println!("{} {:?}", guard.hold_id(), guard.token()),
                     None => println!("busy"),
                 }
+                let stored = runtime
+                    .block_on(store(&client, values))
+                    .expect("cannot store");
+                println!("{}", String::from_utf8_lossy(&stored));
                 std::process::exit(0);
             }
         }
     }
+}
+
+async fn store(client: &Client, values: &[&str]) -> leasehold::Result<Vec<u8>> {
+    let mutex = client.value_mutex("lock:value");
+    let mut guard = mutex.lock().await?;
+    for value in values {
+        guard.store(value.as_bytes().to_vec()).await?;
+    }
+    guard.release().await?;
+    Ok(mutex.get().await?.unwrap_or_default())
 }
 
 /// Starts no thread, so that a child is a complete copy of the process, as a restored snapshot is.

@@ -19,17 +19,17 @@ async fn fork_twice(client_creation: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn two_copies_of_a_client_get_one_lock_with_the_same_token() {
+async fn two_copies_of_a_client_exclude_each_other_and_lose_no_write() {
     let holds = fork_twice("before").await;
     assert!(holds[0].contains("Some("), "{holds:?}");
-    assert_eq!(holds[0], holds[1]);
+    assert_eq!(holds[1..], ["b", "busy", "c"]);
 }
 
 #[tokio::test]
 async fn clients_that_are_created_after_a_fork_exclude_each_other() {
     let holds = fork_twice("after").await;
     assert!(holds[0].contains("Some("), "{holds:?}");
-    assert_eq!(holds[1], "busy");
+    assert_eq!(holds[1..], ["b", "busy", "c"]);
 }
 
 /// Runs `work` on a runtime that then shuts down, like that of an actix worker or a test.

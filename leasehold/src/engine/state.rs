@@ -31,6 +31,7 @@ use crate::model::grace::PauseReading;
 use crate::model::{ClientId, HoldId, LockKind, Name, Owner, Ttl, Wire};
 use crate::op::Operation;
 use crate::op::count::IDEMPOTENCY_TTL;
+use crate::store::clock::unix_time;
 use crate::store::recovery::{RecoveryDir, RecoveryFile};
 use crate::store::url::StoreUrl;
 use crate::store::{EventHandler, Purpose, SharedClientInfo, Store};
@@ -227,27 +228,33 @@ impl Engine {
 
     /// Returns an ID that no other hold or request has ever had.
     pub(crate) fn new_request_id(&self) -> HoldId {
-        let serial = self.next_serials(1);
-        self.id.hold(serial)
+        self.id.hold(ClientId::random_serial())
+    }
+
+    /// Returns the ID of a write for `hold`, which the store drops if it has applied a later one.
+    pub(super) fn new_write_id(&self, hold: &HoldId) -> HoldId {
+        // Copies of this process can write in turn for a hold that each has been given.
+        let now = u64::try_from(unix_time().as_micros()).unwrap_or_default();
+        self.next_serial.fetch_max(now, Ordering::Relaxed);
+        self.id.writer_for(hold).hold(self.next_serial())
     }
 
     pub(super) fn new_hold_id(&self, kind: Kind, name: &Name) -> HoldId {
         match kind {
             Kind::Permits(count) => {
-                // Skip one number, because consecutive permits are read as one hold.
-                let serial = self.next_serials(u64::from(count) + 1);
-                self.id.permits(name.permit_mark(), serial, count)
+                self.id
+                    .permits(name.permit_mark(), ClientId::random_serial(), count)
             }
             _ => self.new_request_id(),
         }
     }
 
     pub(crate) fn new_owner(&self) -> Owner {
-        Owner::new(self.id, self.next_serials(1))
+        Owner::new(self.id, self.next_serial())
     }
 
-    fn next_serials(&self, count: u64) -> u64 {
-        self.next_serial.fetch_add(count, Ordering::Relaxed)
+    fn next_serial(&self) -> u64 {
+        self.next_serial.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Returns the ID of the hold that `owner` has on a lock.

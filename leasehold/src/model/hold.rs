@@ -15,6 +15,7 @@ const MAX_SERIAL_LEN: usize = 20;
 const ZERO_BITS: u32 = 40;
 /// The size of that serial number. The two bits above it are the mark.
 const SERIAL_BITS: u32 = 38;
+const NO_RANDOMNESS: &str = "the operating system provides no random numbers";
 
 /// The random ID of one client.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -32,7 +33,7 @@ impl ClientId {
     #[expect(clippy::expect_used, reason = "no lock is safe without a unique ID")]
     pub(crate) fn random() -> Self {
         let mut bytes = [0; 16];
-        getrandom::fill(&mut bytes).expect("the operating system provides no random numbers");
+        getrandom::fill(&mut bytes).expect(NO_RANDOMNESS);
         let id = uuid::Builder::from_random_bytes(bytes).into_uuid();
         Self::from_prefix(id.as_u128())
     }
@@ -45,6 +46,19 @@ impl ClientId {
     /// Returns `true` if Leasehold has generated this ID. A random UUID does not end in ten zeros.
     pub(crate) fn is_leasehold(self) -> bool {
         self.0.get_version_num() == 4 && self == Self::from_prefix(self.0.as_u128())
+    }
+
+    /// Returns a number for a hold or a request. A copy of this process would repeat a sequence, or a generator.
+    #[expect(clippy::expect_used, reason = "no lock is safe without a unique ID")]
+    pub(crate) fn random_serial() -> u64 {
+        // Redisson's thread IDs are signed.
+        getrandom::u64().expect(NO_RANDOMNESS) >> 1
+    }
+
+    /// Returns the ID under which this client orders its writes for `hold`. Its copies have other holds.
+    pub(crate) fn writer_for(self, hold: &HoldId) -> Self {
+        let serial = u128::from(hold.serial().unwrap_or_default());
+        Self(uuid::Uuid::from_u128(self.0.as_u128() ^ serial))
     }
 
     /// Returns the ID of this client's hold number `serial`.
@@ -62,7 +76,7 @@ impl ClientId {
     /// Returns the ID of a hold of `count` permits with a `mark`, numbered from `serial`.
     pub(crate) fn permits(self, mark: u8, serial: u64, count: u16) -> HoldId {
         let mark = u128::from(mark) << SERIAL_BITS;
-        let serial = u128::from(serial) % (1 << SERIAL_BITS);
+        let serial = u128::from(serial) % ((1 << SERIAL_BITS) - u128::from(MAX_PERMITS));
         HoldId::of_permits(self.0.as_u128() | mark | serial, count)
     }
 

@@ -63,7 +63,7 @@ pub(super) fn new(
     update: Update,
     origin: Origin,
 ) -> Write {
-    Write::new(name, hold, origin.mark(engine.new_request_id()), update)
+    Write::new(name, hold, origin.mark(engine.new_write_id(hold)), update)
 }
 
 /// Retries `op` until the deadline.

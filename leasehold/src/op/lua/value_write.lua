@@ -4,7 +4,7 @@
 -- KEYS[2]  the value
 -- KEYS[3]  the holder record for a commit, or else the idempotency key
 -- ARGV[1]  hold ID
--- ARGV[2]  request ID; a store keeps the value of a later request of the same client
+-- ARGV[2]  request ID; a store keeps the value of a later request with the same UUID
 -- ARGV[3]  TTL of the value's key in ms, or 0 for none
 -- ARGV[4]  store | retry: a store of which an earlier attempt may still arrive | commit
 -- ARGV[5]  channel
