@@ -38,6 +38,10 @@ impl Tls {
         ))
     }
 
+    pub(crate) fn verifies_server(&self) -> bool {
+        match *self {}
+    }
+
     pub(crate) fn for_host(&self, _host: &str) -> Result<Self> {
         match *self {}
     }

@@ -151,8 +151,15 @@ impl<T> Attempt<'_, T> {
         })
     }
 
-    /// Its errors are not reported, because another server may have the address by now.
+    /// Another program may have the address by now. It must get no password, and its errors are not reported.
     async fn try_last_address(&self, name: &Address) -> Option<(RawConnection, T)> {
+        let has_password = self
+            .credentials
+            .as_ref()
+            .is_some_and(|it| !it.password.is_empty());
+        if has_password && !self.endpoint.verifies_server() {
+            return None;
+        }
         let last = self.endpoint.last_address();
         let last = last.filter(|last| self.endpoint.addresses.allows(&last.address))?;
         let destination = Destination::Tcp(last.address);

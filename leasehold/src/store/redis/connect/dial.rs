@@ -188,6 +188,11 @@ impl Endpoint {
         }
     }
 
+    /// Returns `true` if TLS proves the server's identity before the login.
+    pub(super) fn verifies_server(&self) -> bool {
+        matches!(&self.transport, Transport::Tcp { tls: Some(tls), .. } if tls.verifies_server())
+    }
+
     /// Returns `true` if both endpoints have the same address.
     pub(crate) fn is_at(&self, other: &Self) -> bool {
         match (&self.transport, &other.transport) {

@@ -58,6 +58,10 @@ impl Tls {
         })
     }
 
+    pub(super) fn verifies_server(&self) -> bool {
+        self.loaded.trust.is_some()
+    }
+
     /// Returns a connector for a host that a sentinel or cluster node has announced.
     pub(super) fn for_host(&self, host: &str) -> Result<Self> {
         let announced = ServerName::try_from(host.to_owned());
