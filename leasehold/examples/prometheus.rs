@@ -7,8 +7,8 @@
 //!
 //! Set `LEASEHOLD_URL=redis://127.0.0.1/` to use a server instead of the in-memory store.
 //!
-//! Your program needs these dependencies. The exporter's default features would add a second
-//! crypto provider to rustls.
+//! Your program needs these dependencies. The exporter's default features would add a
+//! crypto provider to rustls, which can conflict with yours.
 //!
 //! ```toml
 //! leasehold = { version = "0.1", features = ["metrics-0_25"] }

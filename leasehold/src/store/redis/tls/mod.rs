@@ -41,6 +41,8 @@ pub(super) struct Tls {
 impl Tls {
     /// Creates a connector for `host`, a DNS name or IP address in the URL.
     pub(super) fn new(host: &str, config: &TlsConfig) -> Result<Self> {
+        // A lazy client would otherwise report a missing provider only at its first call.
+        provider::provider()?;
         let loaded = config.loaded()?;
         let name = match &loaded.server_name {
             Some(name) => name.clone(),

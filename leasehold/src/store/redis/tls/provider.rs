@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 /// The providers that the Cargo features enable, in order of preference.
 #[allow(
     deprecated,
-    reason = "ring stays the default, because aws-lc-rs is a large C library"
+    reason = "the feature `tls` selects ring, because aws-lc-rs is a large C library"
 )]
 const BUILT_IN: &[fn() -> crypto::CryptoProvider] = &[
     #[cfg(feature = "tls-aws-lc-rs")]
@@ -25,8 +25,8 @@ pub(super) fn provider() -> Result<Arc<crypto::CryptoProvider>> {
     let installed = crypto::CryptoProvider::get_default().cloned();
     installed.or_else(built_in).ok_or_else(|| {
         Error::config(
-            "TLS needs a crypto provider; call rustls's `CryptoProvider::install_default`, or \
-             enable the Cargo feature \"tls-ring\" or \"tls-aws-lc-rs\"",
+            "TLS needs a crypto provider; enable leasehold's Cargo feature \"tls\", or \"tls-aws-lc-rs\" if the \
+             program already uses that provider, or call rustls's `CryptoProvider::install_default`",
         )
     })
 }
