@@ -234,8 +234,9 @@ impl Engine {
     /// Returns the ID of a write for `hold`, which the store drops if it has applied a later one.
     pub(super) fn new_write_id(&self, hold: &HoldId) -> HoldId {
         // Copies of this process can write in turn for a hold that each has been given.
-        let now = u64::try_from(unix_time().as_micros()).unwrap_or_default();
-        self.next_serial.fetch_max(now, Ordering::Relaxed);
+        let now = unix_time();
+        let micros = u64::try_from(now.as_micros()).unwrap_or_default();
+        self.next_serial.fetch_max(micros, Ordering::Relaxed);
         self.id.writer_for(hold).hold(self.next_serial())
     }
 
