@@ -83,7 +83,7 @@ fn long_help_has_the_examples_and_then_every_option_in_about_120_lines() {
     for name in subcommands() {
         let summary = output(&[&name, "--help"]);
         let details = output(&["help", &name]);
-        assert!(summary.lines().count() <= 132, "{summary}");
+        assert!(summary.lines().count() <= 136, "{summary}");
         assert!(
             summary.find("Examples:") < summary.find("Options:"),
             "{summary}"

@@ -97,7 +97,7 @@ async fn a_token_counter_expires_after_an_idle_day_unless_it_was_permanent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_semaphore_expires_after_an_idle_day_only_if_its_size_can_restore_it() {
+async fn a_semaphore_expires_after_an_idle_day_unless_a_call_has_set_its_total() {
     let client = Client::memory();
     let sized = |name, size| client.permit_semaphore(name).size(size);
     sized("old", 3).try_set_permits(3).await.unwrap();
@@ -122,7 +122,7 @@ async fn a_semaphore_expires_after_an_idle_day_only_if_its_size_can_restore_it()
         .unwrap();
     sized("lowered", 2).with(async |_| ()).await.unwrap();
     sleep(DAY + HOUR).await;
-    for (name, expected) in names.into_iter().zip([0, 3, 1, 3, 3, 3]) {
+    for (name, expected) in names.into_iter().zip([0, 3, 1, 3, 3, 0]) {
         assert_eq!(total(&client, name).await, expected, "{name}");
     }
 }

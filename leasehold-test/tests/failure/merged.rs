@@ -170,7 +170,7 @@ async fn each_fenced_caller_sets_the_ttl_of_its_own_counter() {
             }
             let _guard = mutex.lock().await.unwrap();
             let stored: i64 = server.query(&["TTL", &counter(name)]).await;
-            let wanted = ttl.map_or(-1, |ttl| ttl.as_secs().cast_signed());
+            let wanted = ttl.map_or(24 * 3600, |ttl| ttl.as_secs().cast_signed());
             assert!(
                 (stored - wanted).abs() <= wanted.abs() / 2,
                 "{name}: {stored}"

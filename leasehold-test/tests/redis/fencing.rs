@@ -203,7 +203,7 @@ async fn each_name_has_one_counter_and_deleting_it_is_safe() {
     assert_eq!(keys.len(), 100);
     for key in &keys {
         assert!(key.starts_with("redisson_lock_token:{m:"), "{key}");
-        assert_eq!(server.query::<i64>(&["PTTL", key]).await, -1);
+        assert!(server.query::<i64>(&["TTL", key]).await > 23 * 3600);
     }
     let before = next_token(&client).await;
     let guard = client.mutex("m").ttl(TTL).fenced().lock().await.unwrap();

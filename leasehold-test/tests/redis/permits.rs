@@ -366,7 +366,7 @@ async fn eval(
             .arg(30_000)
             .arg(CHANNEL)
             .arg("PUBLISH")
-            .arg(0)
+            .arg(&[0, 0, 0])
             .arg(id.as_bytes()),
         "permit_release" => eval.arg(CHANNEL).arg("PUBLISH").arg(id.as_bytes()),
         "permit_inspect" => eval.arg(0).arg(id.as_bytes()),

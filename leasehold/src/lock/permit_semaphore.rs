@@ -47,8 +47,8 @@ const COUNT_LIMIT: u64 = 1 << 53;
 /// [`try_set_permits`](Self::try_set_permits), and [`acquire`](Self::acquire) logs a warning and
 /// waits.
 ///
-/// A semaphore that an acquire has created expires a day after its last use. One whose total a call has set or
-/// changed does not; remove it with [`delete`](Self::delete).
+/// A semaphore that an acquire has created expires a day after the last acquire by a handle with a `size`.
+/// One whose total a call has set does not; remove it with [`delete`](Self::delete).
 ///
 /// # Lease
 ///

@@ -134,7 +134,8 @@ impl Status {
             kind: lock.kind,
             holders: lock.holds.iter().map(holder).collect(),
             holding: lock.holder_count,
-            remaining: lock.remaining,
+            // Each permit has its own lease, and the key outlasts them.
+            remaining: lock.remaining.filter(|_| lock.kind != LockKind::Permits),
             waiters: lock.waiters.into_iter().map(waiter).collect(),
             waiting: lock.waiter_count,
             waiting_clients: lock.waiting_clients,

@@ -50,10 +50,8 @@ impl Keys {
     }
 
     pub(crate) fn expiring(self, expiry: Expiry) -> Self {
-        let idle_ms = match expiry {
-            Expiry::Never => 0,
-            Expiry::IfNew | Expiry::After(_) => Ttl::IDLE.as_millis(),
-        };
+        let expires = self.size.is_some() && expiry != Expiry::Never;
+        let idle_ms = if expires { Ttl::IDLE.as_millis() } else { 0 };
         Self { idle_ms, ..self }
     }
 
@@ -322,10 +320,9 @@ impl Acquire {
         ids(&self.hold, out);
     }
 
-    /// Lets the semaphore expire only if its total `is_size`, with which the next acquire would create it.
-    fn set_expiry(&self, state: &mut Keyspace, is_size: bool, now: Now) {
+    fn set_expiry(&self, state: &mut Keyspace, now: Now) {
         let Self { keys, ttl, .. } = self;
-        if is_size && keys.idle_ms > 0 {
+        if keys.idle_ms > 0 {
             state.extend_ttl(
                 keys.name.as_str(),
                 keys.idle_ms + ttl.as_millis(),
@@ -344,14 +341,13 @@ impl Acquire {
         };
         let (at, want) = (to_score(now.mono_ms), count(members(&self.hold)));
         let (present, live) = pool.count_of(&self.hold, at);
-        let total = available + count(&pool.acquired);
         let others = count(&pool.acquired) - pool.expired(at) - live;
         let is_beyond_size = is_limited && self.keys.room(others) < want;
         if live < want && (is_beyond_size || available + pool.expired(at) + live < want) {
             let left = pool.until_next_expiry(at);
             if let Some(size) = restored {
                 pool.write(state, &self.keys);
-                self.set_expiry(state, true, now);
+                self.set_expiry(state, now);
                 state.publish(self.keys.name.semaphore_channel(), size.to_string());
             }
             return Ok(Acquired::Busy(left));
@@ -363,7 +359,7 @@ impl Acquire {
         pool.write(state, &self.keys);
         let name = self.keys.name.as_str();
         if restored.is_some() || (self.keys.size.is_some() && state.pttl(name, now.mono_ms) >= 0) {
-            self.set_expiry(state, self.keys.room(total) == 0, now);
+            self.set_expiry(state, now);
         }
         if let Ok(left) = u64::try_from(state.pttl(name, now.mono_ms)) {
             state.extend_ttl(
@@ -689,7 +685,9 @@ fn set(state: &mut Keyspace, keys: &Keys, mode: &str, number: i64, now: Now) -> 
     }
     pool.available = Some(after);
     pool.write(state, keys);
-    keys.keep_forever(state, now);
+    if mode != "more" || keys.size.is_some() || before.is_none() {
+        keys.keep_forever(state, now);
+    }
     if before != Some(after) && (mode != "more" || number > 0) {
         state.publish(keys.name.semaphore_channel(), number.to_string());
     } else if let Some(size) = restored {

@@ -71,7 +71,7 @@ pub(super) async fn every_kind_of_lock_leaves_no_counter_and_its_tokens_increase
     let store = Backend::start(kind).await;
     let client = store.client().await;
     // A counter from before the setting was enabled expires too.
-    next_token(client.mutex("mutex").fenced()).await;
+    next_token(client.mutex("mutex").fenced().keep_keys()).await;
     let before = next_tokens(&client).await;
     for lock in [
         "mutex",

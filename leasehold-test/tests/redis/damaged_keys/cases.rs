@@ -403,14 +403,17 @@ pub(super) fn permits() -> Cases {
     let mut requests = calls(requests.map(Call::Permits));
     let (keys, id) = (format!("2 {LOCK} {PERMITS}"), "c".repeat(16));
     requests.extend([
-        Request::Eval("permit_acquire", format!("{keys} 3600000 c PUBLISH 3 {id}")),
         Request::Eval(
-            "permit_restore",
-            format!("{keys} 1 3600000 c PUBLISH 3 {id}"),
+            "permit_acquire",
+            format!("{keys} 3600000 c PUBLISH 3 3 86400000 {id}"),
         ),
         Request::Eval(
             "permit_restore",
-            format!("{keys} 0 3600000 c PUBLISH 9 {id}"),
+            format!("{keys} 1 3600000 c PUBLISH 3 0 86400000 {id}"),
+        ),
+        Request::Eval(
+            "permit_restore",
+            format!("{keys} 0 3600000 c PUBLISH 9 0 0 {id}"),
         ),
         Request::Eval("permit_set", format!("{keys} more 1 c PUBLISH 3")),
     ]);

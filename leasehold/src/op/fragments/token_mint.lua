@@ -1,6 +1,6 @@
 -- The start of `fencing_token(key, is_held, ttl)`. That returns the current token of an existing
 -- hold, or mints one. On failure it returns an error, and true if accessing `key` was what failed.
-ttl = token_ttl(key, ttl)
+local ttl = token_ttl(key, ttl)
 -- With a `ttl`, a counter that has none was not written for this hold.
 local token = is_held and (not ttl or redis.pcall('pttl', key) ~= -1) and redis.pcall('get', key)
 local is_minted = not token

@@ -66,8 +66,7 @@ if stored and available and (live == #ids or is_within_limit and available + exp
         end
     end
     if count_ttl > 0 and size ~= '0' then
-        -- After an expiry, the size would replace any other total.
-        if idle == 0 or available + acquired ~= tonumber(size) then
+        if idle == 0 then
             count_ttl = -1
             set_forever(count_key, permit_set, subtracted)
         elseif count_ttl < idle + ttl then

@@ -1,5 +1,6 @@
 -- Sets or changes the total number of permits of a semaphore, and notifies the waiters.
 -- Not idempotent, except in the mode `all`. The semaphore loses any TTL, because nobody could restore this total.
+-- Only `more` without a size keeps it, as Redisson does.
 -- KEYS[1]  the available count
 -- KEYS[2]  the acquired permits
 -- ARGV[1]  new: set it if the semaphore is missing | all: set it | more: add to it
@@ -39,7 +40,9 @@ if not old_count or math.abs(new_count) >= 9007199254740992 or mode == 'new' and
     return 0
 end
 -- The first write must be one that a server at maxmemory rejects.
-local written = set_forever(count_key, permit_set, new_count)
+local written = mode == 'more' and stored and not size
+    and redis.pcall('set', count_key, format_integer(new_count), 'keepttl')
+    or set_forever(count_key, permit_set, new_count)
 if is_error(written) then
     return written
 end
