@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use super::context::departure::Departure;
+use super::context::permit_numbers::PermitNumbers;
 use super::context::shared::{Shared, SharedConfig};
 use super::context::shutdown::ShutdownReason;
 use super::hold::client_record::RecordRefresher;
@@ -19,6 +20,7 @@ use super::incident::gauges::sample_gauges;
 use super::incident::waits::Waits;
 use super::owner::state::OwnerTable;
 use super::recovery::{Recovery, release_unlisted};
+use super::spec::hold::HoldSpec;
 use super::spec::kind::Kind;
 use super::stall::monitor::StallMonitor;
 use super::wait::heartbeat::Heartbeats;
@@ -28,6 +30,7 @@ use super::wait::subscriptions::{Poller, Subscription, Subscriptions};
 use super::wait::turns::Turns;
 use crate::error::{Error, Result};
 use crate::model::grace::PauseReading;
+use crate::model::lease::LeaseTerm;
 use crate::model::{ClientId, HoldId, LockKind, Name, Owner, Ttl, Wire};
 use crate::op::Operation;
 use crate::op::count::IDEMPOTENCY_TTL;
@@ -84,6 +87,7 @@ pub(crate) struct Engine {
     pub(crate) has_url_ttl: bool,
     pub(super) default_wire: Wire,
     next_serial: AtomicU64,
+    permit_numbers: PermitNumbers,
     /// The default kind and fencing mode of mutexes, so that one test suite can cover them all.
     #[cfg(feature = "__test-util")]
     pub(super) test_defaults: std::sync::OnceLock<(Kind, bool)>,
@@ -172,6 +176,7 @@ impl Engine {
             has_url_ttl: config.has_url_ttl,
             default_wire: config.default_wire,
             next_serial: AtomicU64::new(1),
+            permit_numbers: PermitNumbers::default(),
             #[cfg(feature = "__test-util")]
             test_defaults: std::sync::OnceLock::new(),
         })
@@ -240,14 +245,14 @@ impl Engine {
         self.id.writer_for(hold).hold(self.next_serial())
     }
 
-    pub(super) fn new_hold_id(&self, kind: Kind, name: &Name) -> HoldId {
-        match kind {
-            Kind::Permits(count) => {
-                self.id
-                    .permits(name.permit_mark(), ClientId::random_serial(), count)
-            }
-            _ => self.new_request_id(),
+    /// Returns a hold of the lock `name` with a new ID.
+    pub(super) fn new_hold(&self, kind: Kind, name: &Name, term: LeaseTerm) -> HoldSpec {
+        let mut spec = HoldSpec::new(kind, name, self.new_request_id(), term);
+        if let Kind::Permits(count) = kind {
+            let first = self.permit_numbers.draw(&spec.in_flight);
+            spec.id = self.id.permits(name.permit_mark(), first, count);
         }
+        spec
     }
 
     pub(crate) fn new_owner(&self) -> Owner {

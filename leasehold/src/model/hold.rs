@@ -14,7 +14,7 @@ const MAX_SERIAL_LEN: usize = 20;
 /// How many low bits of a client ID are zero, leaving room for a permit's mark and serial number.
 const ZERO_BITS: u32 = 40;
 /// The size of that serial number. The two bits above it are the mark.
-const SERIAL_BITS: u32 = 38;
+pub(crate) const SERIAL_BITS: u32 = 38;
 const NO_RANDOMNESS: &str = "the operating system provides no random numbers";
 
 /// The random ID of one client.
@@ -76,7 +76,7 @@ impl ClientId {
     /// Returns the ID of a hold of `count` permits with a `mark`, numbered from `serial`.
     pub(crate) fn permits(self, mark: u8, serial: u64, count: u16) -> HoldId {
         let mark = u128::from(mark) << SERIAL_BITS;
-        let serial = u128::from(serial) % ((1 << SERIAL_BITS) - u128::from(MAX_PERMITS));
+        let serial = u128::from(serial) % (1 << SERIAL_BITS);
         HoldId::of_permits(self.0.as_u128() | mark | serial, count)
     }
 

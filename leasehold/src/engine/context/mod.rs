@@ -8,6 +8,7 @@ mod execute;
 pub(super) mod exit;
 mod exit_work;
 pub(super) mod oldest;
+pub(super) mod permit_numbers;
 pub(super) mod prune;
 pub(super) mod reaper;
 pub(super) mod recent_releases;
