@@ -295,8 +295,8 @@ impl RwLock {
 
         /// Makes new readers wait while a writer of this handle is waiting. This is the default.
         ///
-        /// The only difference is an ACL that lacks the [permissions](crate::Refusal) for it. By default, the
-        /// writer then logs a warning and waits without preference. With this setting, it fails.
+        /// By default, a writer waits without preference if its ACL lacks the [permissions](crate::Refusal), or
+        /// if its call meets a migration of the lock's cluster slot. With this setting, it fails, or waits for the migration.
         ///
         /// The current readers finish, and then a writer acquires the lock. Redisson's readers, and those with
         /// [`prefer_readers`](Self::prefer_readers), can still starve the writer, but mutual exclusion holds.

@@ -125,7 +125,8 @@ async fn every_read_lock_key_is_prefixed_once(server: Server) {
     })
     .await;
     let own = format!("{{p:m}}:{}:rwlock_timeout:1", reader.hold_id());
-    assert_eq!(server.keys().await, ["p:m", &own]);
+    let intents = "{p:m}:leasehold_writers";
+    assert_eq!(server.keys().await, ["p:m", &own, intents]);
     assert!(
         plain
             .unwrap()

@@ -49,7 +49,8 @@ use crate::model::Timestamp;
 
 /// Why an acquisition failed.
 pub(crate) enum AcquireError {
-    /// The store rejected a request for several locks, which might each succeed alone.
+    /// The store rejected a request for several locks, which might each succeed alone. The same applies to
+    /// a write lock and an optional intent.
     GroupRejected(Error),
     Other(Error),
 }

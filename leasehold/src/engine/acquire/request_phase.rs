@@ -15,7 +15,7 @@ use crate::engine::send::own_releases::OwnReleases;
 use crate::engine::stall::STALL_TIME;
 use crate::engine::wait::queue::Waiter;
 use crate::error::PauseKind;
-use crate::error::{Error, Result};
+use crate::error::{Error, Refusal, Result, UnavailableKind};
 use crate::model::Timestamp;
 use crate::model::lease::LossReason;
 use crate::op::count::IDEMPOTENCY_TTL;
@@ -52,6 +52,13 @@ impl Acquisition<'_> {
                 self.on_late_grant(now)
             }
             Ok(Reply::Expired) => self.on_failure(now, options.time.deadline, lease_expired()),
+            Err(AcquireError::Other(error))
+                if self.request.is_intent_optional
+                    && options.enqueue.is_some()
+                    && may_concern_intent(&error) =>
+            {
+                return Err(AcquireError::GroupRejected(error));
+            }
             Err(AcquireError::Other(error)) if is_transient(&error) => {
                 self.on_failure(now, options.time.deadline, error)
             }
@@ -301,4 +308,17 @@ impl Acquisition<'_> {
             Err(error) => self.on_outage(error),
         }
     }
+}
+
+/// Returns `true` if an ACL or a migrating slot may accept the same request without the writer's intent.
+fn may_concern_intent(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Refused(Refusal::Permission(_))
+            | Error::Unavailable {
+                kind: UnavailableKind::Keys,
+                outcome_unknown: false,
+                ..
+            }
+    )
 }

@@ -17,16 +17,14 @@ if reply ~= -3 then
     -- A grant removes the intents.
     return reply
 end
-local time = read_time()
-if time['err'] then
-    return time
-end
 local removed = redis.pcall('zrem', intents, intent)
 if is_error(removed) then
     return blame(intents, removed)
 end
+-- A user who may not read the time has recorded no intent.
+local time = removed > 0 and read_time()
 -- The key's TTL belongs to its latest intent, so it would keep the intents of dead writers too.
-local was_last = removed > 0
+local was_last = time and not is_error(time)
     and redis.call('zcount', intents, format_integer(to_millis(time) + 1), '+inf') == 0
 if was_last then
     redis.call('del', intents)
