@@ -6,12 +6,10 @@
 //! for the mutex if it is shared. A shared caller releases that mutex at once and starts over.
 //!
 //! A `run` with neither `-s` nor `-x` always takes the mutex, so that clients that know only
-//! mutexes can wait for it. It waits until a read-write lock is free, and starts over.
+//! mutexes can wait for it. It therefore also releases the write lock, and starts over.
 
-use std::time::Duration;
-
-use leasehold::{Client, Error, LockKind, Member, MultiLock, OptionalExtension};
-use tokio::time::{Instant, sleep_until};
+use leasehold::{Client, Error, LockKind, Member, MultiLock};
+use tokio::time::Instant;
 
 use crate::config::{Kind, Run, WaitLimit};
 use crate::locking::locks::{AnyGuard, AnyLock, rw_lock, with_tokens};
@@ -19,11 +17,6 @@ use crate::locking::locks::{AnyGuard, AnyLock, rw_lock, with_tokens};
 /// How often to retry a rejected request if no lock has changed its kind. Either the holder has
 /// left in the meantime, or the error has another cause.
 const MAX_RETRIES: u32 = 10;
-/// How long to wait for a name to be free before requesting it again. It may have become a mutex
-/// that passes from one waiter to the next.
-const MAX_WAIT: Duration = Duration::from_secs(2);
-/// The minimum time between two such waits. A key that has no holder ends each of them at once.
-const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Acquires the locks. Returns `None` if one is still busy when the wait limit expires.
 pub(super) async fn acquire(
@@ -35,13 +28,12 @@ pub(super) async fn acquire(
     let (start, shared) = (Instant::now(), task.locks.kind == Kind::Read);
     let (mut other_kind, mut retries) = (vec![], 0);
     let remaining = || wait_limit.after(start.elapsed());
-    let mut next_wait = start;
     loop {
         let locks = locks(client, task, &other_kind);
         let error = match locks.acquire(remaining()).await {
-            Ok(Some(guard)) if shared && !other_kind.is_empty() => {
-                // An unconfirmed release continues in the background.
-                let _ = guard.release().await;
+            Ok(Some(guard)) if (shared || !explicit) && !other_kind.is_empty() => {
+                // The next request follows the release at once, ahead of the waiters that it wakes.
+                drop(guard);
                 other_kind.clear();
                 continue;
             }
@@ -52,21 +44,8 @@ pub(super) async fn acquire(
             Err(error) if error.is_retryable() && !remaining().is_zero() => continue,
             found => found?.ok_or_else(|| error.clone())?,
         };
-        if explicit && names != other_kind {
+        if names != other_kind {
             (other_kind, retries) = (names, 0);
-        } else if !explicit && let Some(name) = names.first() {
-            sleep_until(next_wait).await;
-            next_wait = Instant::now() + MIN_INTERVAL;
-            let wait = match remaining() {
-                WaitLimit::Unbounded => MAX_WAIT,
-                WaitLimit::Timeout(wait) if !wait.is_zero() => wait.min(MAX_WAIT),
-                _ => return Ok(None),
-            };
-            match client.wait_until_free(name, wait).await.optional() {
-                Err(error) if !error.is_retryable() || remaining().is_zero() => return Err(error),
-                // The next request outlasts an outage, or reports it.
-                _ => retries = 0,
-            }
         } else if retries < MAX_RETRIES {
             retries += 1;
         } else {
