@@ -6,7 +6,7 @@ use super::reading::{Cause, Check, Checked, EraId, Question, Reading, Report, Re
 use super::{FLOOR, LAPSE, MAX_LEASE, PAUSE_INTERVAL, READING_INTERVAL, UNKNOWN_ERA, USUAL_PAUSE};
 use crate::model::Timestamp;
 
-/// The state of an active client. An idle one has none.
+/// The state of a client that is active, or has lately been.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Member {
     used_at: Timestamp,
@@ -235,6 +235,14 @@ impl Member {
         if self.left.is_none_or(|(at, _)| at <= self.used_at) {
             self.left = Some((now, now.after(reach + self.longest_lease)));
         }
+    }
+
+    /// Forgets the report of a connected client that has left, once every other client has a newer one. It would
+    /// expect those that have left since. Returns when that will be.
+    pub(crate) fn expire_report(&mut self, now: Timestamp) -> Option<Timestamp> {
+        let end = self.last_open.as_ref()?.received_at.after(USUAL_PAUSE);
+        self.last_open.take_if(|_| end <= now);
+        (now < end).then_some(end)
     }
 
     /// Returns `true` if the client has left, but must check in on a new connection.

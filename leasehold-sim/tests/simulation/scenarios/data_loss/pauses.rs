@@ -226,3 +226,21 @@ fn an_idle_client_stops_checking_in_on_a_server_that_closes_idle_connections() {
         assert!(!server.query::<bool>(&["EXISTS", "leasehold:roster"]).await);
     });
 }
+
+#[test]
+fn an_idle_client_does_not_report_a_client_that_has_closed_since() {
+    simulate(async {
+        let server = Server::start("").await;
+        let (idle, other) = (connect(server).await, connect(server).await);
+        time_to_lock(&idle).await;
+        let guard = lock(&other, "lock:x").await;
+        sleep(secs(4)).await;
+        guard.release().await.unwrap();
+        other.client.close().await;
+        sleep(secs(4)).await;
+        restart(server, millis(300)).await;
+        // The idle client has checked in by then.
+        sleep(secs(1)).await;
+        assert!(time_to_lock(&idle).await <= USUAL_PAUSE);
+    });
+}

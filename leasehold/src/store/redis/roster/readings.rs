@@ -28,7 +28,8 @@ use crate::store::redis::slots::own_id;
 const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
 
 enum Step {
-    Idle,
+    /// Nothing is due before this time.
+    Idle(Timestamp),
     Sleep(Timestamp),
     Read(Arc<dyn Link>, Question, Action),
 }
@@ -72,10 +73,10 @@ impl Roster {
     async fn take_readings(&self, needed: &Notify) -> Infallible {
         loop {
             match self.next_step(needed) {
-                Step::Idle => {
+                Step::Idle(until) => {
                     // A caller may have been waiting for a reading.
                     self.changed.send_replace(());
-                    self.wanted.notified().await;
+                    Clock::Boot.timeout_at(until, self.wanted.notified()).await;
                 }
                 Step::Sleep(until) => {
                     Clock::Boot.timeout_at(until, self.wanted.notified()).await;
@@ -97,7 +98,9 @@ impl Roster {
             .session()
             .filter(|_| state.server.off_until.is_none_or(|it| it <= now));
         let Some(member) = &mut state.member else {
-            return Step::Idle;
+            let former = state.former.as_mut().filter(|_| session.is_some());
+            let until = former.and_then(|it| it.expire_report(now));
+            return Step::Idle(until.unwrap_or(Timestamp::NEVER));
         };
         let is_failing = session.is_none() || state.failure.is_some();
         let is_obsolete = state.has_departed || member.is_obsolete(has_holds, now);
@@ -105,7 +108,7 @@ impl Roster {
             || (state.has_departed && !member.has_asked())
         {
             state.become_idle();
-            return Step::Idle;
+            return Step::Idle(Timestamp::NEVER);
         }
         let Some(session) = session else {
             needed.notify_one();
