@@ -61,8 +61,17 @@ fn run_blocking(ending: &str, url: &str, name: &str) -> Result<()> {
     if ending == "static" {
         CLIENT.get_or_init(|| client.clone());
     }
+    if ending == "thread" {
+        // The client takes the end of this thread for the exit.
+        let mutex = client.mutex(name);
+        let thread = std::thread::Builder::new().name("main".into());
+        let thread = thread.spawn(move || mutex.lock().map(drop));
+        thread.expect("no thread").join().expect("it panicked")?;
+    }
     let _guard = client.mutex(name).lock()?;
     println!("held");
+    // The test ends the input.
+    let _ = std::io::stdin().lines().next();
     if ending == "close" {
         client.close();
     }

@@ -10,9 +10,10 @@ use leasehold::{Client, ClientBuilder, blocking, testing};
 use leasehold_test::group::SERVICE;
 use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{
-    App, Backend, Cluster, Group, HANG, Kind, LONG, Proxy, Server, WAIT, long_timeouts, spawn,
-    within,
+    App, Backend, Cluster, Group, HANG, Kind, LONG, Proxy, Server, WAIT, eventually, long_timeouts,
+    spawn, within,
 };
+use tokio::io::AsyncReadExt;
 use tokio::process::Command;
 use tokio::runtime::Builder;
 
@@ -66,6 +67,21 @@ async fn an_ordinary_exit_leaves_the_roster() {
         fields.sort();
         assert_eq!(fields, ["open", "state"], "{ending}");
     }
+}
+
+#[tokio::test]
+async fn a_thread_that_outlasts_the_main_thread_enters_the_roster_again() {
+    let server = Server::start().await;
+    let mut command = Command::new(env!("CARGO_BIN_EXE_exiting"));
+    command.args(["blocking-thread", &server.url(), "lock:x"]);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut process = command.kill_on_drop(true).spawn().unwrap();
+    within("the lock", process.stdout.as_mut().unwrap().read_u8())
+        .await
+        .unwrap();
+    server.query::<()>(&["FLUSHALL"]).await;
+    let is_restored = async || server.query::<bool>(&["EXISTS", "lock:x"]).await;
+    eventually("the lock is restored", is_restored).await;
 }
 
 #[tokio::test]

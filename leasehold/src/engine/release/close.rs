@@ -83,10 +83,13 @@ pub(crate) fn flush_before_exit(engine: &Engine, may_log: bool) {
     }
     if shared.store.grace().is_some_and(|it| it.is_active()) {
         reaper.exit.wait_for(Awaited::Departure, |exit| {
-            let shared = Arc::clone(shared);
+            let (shared, watchdog) = (Arc::clone(shared), Arc::clone(&engine.watchdog));
             reaper.spawn(async move {
                 shared.reaper.drained().await;
-                depart(&shared, Timestamp::NEVER).await;
+                // Another thread may still be working under a hold.
+                if watchdog.holds().is_empty() {
+                    depart(&shared, Timestamp::NEVER).await;
+                }
                 let _ = exit.send(Ok(()));
             });
         });

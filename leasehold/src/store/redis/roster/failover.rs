@@ -168,7 +168,7 @@ impl Roster {
             }
         };
         self.wanted.notify_one();
-        let has_left = self.until(|| !self.is_active());
+        let has_left = self.until(|| !self.is_active() || !self.state.lock().has_departed);
         Clock::Boot
             .timeout_at(deadline.min(now.after(patience)), has_left)
             .await;

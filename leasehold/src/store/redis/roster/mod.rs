@@ -206,6 +206,8 @@ impl Roster {
         now: Timestamp,
     ) -> Result<Option<Arc<Commands>>> {
         let mut state = self.state.lock();
+        // Another thread can use a client that has left because the main thread is exiting.
+        state.has_departed &= !lease.is_new;
         let member = state.member.get_or_insert_with(|| Member::new(now));
         let is_inherited = !lease.is_new && member.on_existing_hold();
         if member.on_request(lease.length, now) || is_inherited {
