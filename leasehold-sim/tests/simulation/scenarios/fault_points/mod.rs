@@ -349,7 +349,7 @@ impl Case {
             ],
             Variant::Fair => ["fair_acquire", "fair_release", "renew", "fair_force_unlock"],
             Variant::Reader => ["rw_read", "rw_release", "rw_renew", "rw_force_unlock"],
-            Variant::Writer => ["mutex_acquire", "rw_release", "renew", "rw_force_unlock"],
+            Variant::Writer => ["rw_write", "rw_release", "renew", "rw_force_unlock"],
         };
         let words = match self.operation {
             Operation::Subscribe => vec!["SUBSCRIBE".to_owned()],
