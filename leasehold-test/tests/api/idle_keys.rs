@@ -155,3 +155,18 @@ async fn a_permit_that_is_held_for_days_stays_exclusive() {
             .unwrap();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_permit_that_has_outlasted_the_count_does_not_shorten_the_next() {
+    let client = Client::memory();
+    let semaphore = || client.permit_semaphore("s");
+    let first = semaphore().size(2).ttl(HOUR).acquire().await.unwrap();
+    sleep(2 * DAY).await;
+    // Release 0.1.6 also creates the count without a TTL, and leaves that of the permits.
+    client.counter("s").store(1).await.unwrap();
+    let next = semaphore().fixed_lease(DAY).acquire().await.unwrap();
+    first.release().await.unwrap();
+    sleep(2 * HOUR).await;
+    next.release().await.unwrap();
+    assert_eq!(total(&client, "s").await, 2);
+}

@@ -65,10 +65,10 @@ impl Keys {
         self.cover_lease(state, millis(Ttl::MAX), now);
     }
 
-    /// Keeps a TTL of the set of permits from ending a lease of `ttl_ms`.
+    /// Keeps the set of permits for good if its TTL would end a lease of `ttl_ms`.
     fn cover_lease(&self, state: &mut Keyspace, ttl_ms: u64, now: Now) {
-        if state.pttl(&self.permits_key, now.mono_ms) >= 0 {
-            state.extend_ttl(&self.permits_key, ttl_ms, now.mono_ms);
+        if (0..to_score(ttl_ms)).contains(&state.pttl(&self.permits_key, now.mono_ms)) {
+            state.extend_ttl(&self.permits_key, millis(Ttl::MAX), now.mono_ms);
         }
     }
 
@@ -362,11 +362,7 @@ impl Acquire {
             self.set_expiry(state, now);
         }
         if let Ok(left) = u64::try_from(state.pttl(name, now.mono_ms)) {
-            state.extend_ttl(
-                &self.keys.permits_key,
-                left.max(self.ttl.as_millis()),
-                now.mono_ms,
-            );
+            state.extend_ttl(&self.keys.permits_key, left, now.mono_ms);
         }
         if reclaimed > 0 && new_count > 0 {
             state.publish(self.keys.name.semaphore_channel(), new_count.to_string());
