@@ -43,7 +43,8 @@ use crate::op::Inspected;
 ///
 /// A second read lock can also deadlock, as in tokio: it waits behind a waiting writer, which waits for
 /// the first. That does not happen within the work of [`with_read`](Self::with_read), `run` or
-/// `while_held`, or on a handle with [`prefer_readers`](Self::prefer_readers).
+/// `while_held`, or on a handle with [`prefer_readers`](Self::prefer_readers). A task or thread that the
+/// work spawns is not within it. For the same reason, readers must acquire several locks in one order.
 ///
 /// Handles with the same [`owner`](Self::owner) can re-enter in either mode, and can acquire a read
 /// lock while holding the write lock.
