@@ -6,5 +6,6 @@ local function expire_token(key, token, floor, ttl)
     if type(reply) == 'number' and reply < wanted then
         reply = redis.pcall('pexpire', key, string.format('%.0f', wanted))
     end
-    return type(reply) == 'table' and reply
+    -- The default TTL is a number. An ACL may deny it, but not one that the caller has set.
+    return type(reply) == 'table' and type(ttl) == 'string' and reply
 end
