@@ -142,7 +142,7 @@ fn a_server_that_is_down_or_unresponsive_does_not_prevent_the_exit() {
         // Each guard is dropped alone, and all of them share one timeout.
         drop((inner, guards));
         assert!(started.elapsed() < HANG);
-        outer.block_on(leasehold_test::eventually("the releases end", async || {
+        outer.block_on(eventually("the releases end", async || {
             testing::stats(&client).owed == 0
         }));
     }

@@ -182,7 +182,7 @@ async fn a_blocking_wait_within_the_locks_own_scope_warns() {
                     .optional()
                     .unwrap()
                     .is_none()
-            )
+            );
         })
     };
     isolated_async(async {

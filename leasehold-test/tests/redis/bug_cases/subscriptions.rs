@@ -184,7 +184,7 @@ async fn timeouts_during_client_pause_leave_the_wait_queue_consistent() {
             let limit = Duration::from_millis(400);
             // During the pause, a call gets either no reply or the reply to an earlier attempt.
             let tries = tokio::join!(mutex.try_lock_for(limit), mutex.try_lock_for(limit));
-            assert!(!tries.0.is_ok() && !tries.1.is_ok());
+            assert!(tries.0.is_err() && tries.1.is_err());
         }
     }
     eventually("no release is pending", async || {
