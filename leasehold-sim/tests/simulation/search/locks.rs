@@ -414,7 +414,7 @@ pub(super) async fn hold(worker: &Worker, lock: Lock, call: &Call, held: Held) {
         let ids = first_ids.into_iter().chain(ids());
         losses::record_if_stored(worker, lock, call, deadline(&lease), ids);
     }
-    if lease.loss().is_some() && (is_fixed || lock == Lock::Multi) {
+    if lease.loss().is_some() && is_fixed {
         // Waiters must not depend on the holder of a lost lock dropping its guard.
         std::mem::forget(release);
     } else if lease.loss().is_none() && !one_in(3) && worker.attempt(call, release).await.is_some()
