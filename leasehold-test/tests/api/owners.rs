@@ -83,7 +83,8 @@ async fn a_reentry_retried_on_new_connections_increments_once() {
         guards.pop().unwrap().release().await.unwrap();
         wait_for_count(&server, left).await;
     }
-    assert_eq!(guards[0].lease().state(), LeaseState::Held);
+    // The lease is uncertain until the check that follows the reconnect has its reply.
+    assert_held(Kind::Redis, guards[0].lease()).await;
     drop(guards);
     wait_for_count(&server, 0).await;
     wait_for_releases(&client).await;
