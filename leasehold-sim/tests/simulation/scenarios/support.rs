@@ -6,7 +6,7 @@ use futures_util::future::try_join_all;
 use leasehold_sim::guard::{Guard, Side};
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, ClientBuilder, FairMutex, MutexGuard};
+use leasehold_sim::{Client, ClientBuilder, FairMutex, MutexGuard, OptionalExtension};
 
 use crate::world::link::{Effect, Scope};
 use crate::world::wire::{self, Impairment};
@@ -102,4 +102,14 @@ pub(super) async fn eventually<F: Future<Output = bool>>(
         assert!(now() < deadline, "timed out waiting until {what}");
         sleep(millis(20)).await;
     }
+}
+
+pub(super) async fn is_busy(app: &App, name: &str) -> bool {
+    app.client
+        .mutex(name)
+        .try_lock()
+        .await
+        .optional()
+        .unwrap()
+        .is_none()
 }

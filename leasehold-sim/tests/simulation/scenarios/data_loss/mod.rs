@@ -9,9 +9,9 @@ mod restoring;
 use std::time::Duration;
 
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, MutexGuard, OptionalExtension};
+use leasehold_sim::{Client, MutexGuard};
 
-use super::support::{App, millis, secs};
+use super::support::{App, is_busy, millis, secs};
 use crate::world::server::Server;
 
 /// The longest usual pause.
@@ -51,16 +51,6 @@ async fn connect(server: Server) -> App {
 
 async fn lock(app: &App, name: &str) -> MutexGuard {
     app.client.mutex(name).lock().await.unwrap()
-}
-
-async fn is_busy(app: &App, name: &str) -> bool {
-    app.client
-        .mutex(name)
-        .try_lock()
-        .await
-        .optional()
-        .unwrap()
-        .is_none()
 }
 
 /// Returns how long it takes to acquire a lock that nobody else uses.

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, ClientBuilder, MutexGuard, OptionalExtension};
+use leasehold_sim::{Client, ClientBuilder, MutexGuard};
 
-use super::support::{App, secs};
+use super::support::{App, is_busy, secs};
 use crate::world::deployment::{Deployment, Topology};
 use crate::world::link::{Effect, Scope};
 use crate::world::server::Server;
@@ -131,16 +131,6 @@ impl Shard {
 async fn lock(app: &App, name: &str) -> MutexGuard {
     let mutex = app.client.mutex(name).outage(LONG_PAUSE);
     mutex.lock().await.unwrap()
-}
-
-async fn is_busy(app: &App, name: &str) -> bool {
-    app.client
-        .mutex(name)
-        .try_lock()
-        .await
-        .optional()
-        .unwrap()
-        .is_none()
 }
 
 /// Returns how long it takes to acquire a lock that nobody else uses.
