@@ -1,4 +1,4 @@
-//! Tries every pair of settings and checks the rejected pairs against the design page.
+//! Tries every pair of settings and checks the rejected pairs against the manual.
 
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ async fn rejected_pairs<L: Clone>(
 
 /// Returns the rows of the table of incompatible settings.
 fn documented() -> impl Iterator<Item = &'static str> {
-    let page = include_str!("../../../docs/design/interface.md");
+    let page = include_str!("../../../leasehold/src/manual/choosing.md");
     let rows = page.split("## Incompatible settings").nth(1).unwrap();
     rows.lines().filter(|line| line.starts_with("| "))
 }
