@@ -200,6 +200,27 @@ async fn a_lock_survives_a_flush_of_the_master_that_is_importing_its_slot() {
 }
 
 #[tokio::test]
+async fn a_lock_survives_a_flush_of_the_master_that_is_exporting_its_slot() {
+    for key_tracking in [true, false] {
+        let cluster = Cluster::without_replicas(2, &[]).await;
+        let name = name_on(&cluster, 0).await;
+        let rival = Client::connect(&cluster.url()).await.unwrap();
+        let builder = Client::builder().key_tracking(key_tracking);
+        let client = builder.connect(&cluster.url()).await.unwrap();
+        // The importing master has an open era, so its roster admits any grant.
+        let (on_target, mutex) = (
+            rival.mutex(&name_on(&cluster, 1).await),
+            client.mutex(&name),
+        );
+        let (_other, guard) = tokio::try_join!(on_target.lock(), mutex.lock()).unwrap();
+        cluster.mark_migrating(&name, 0, 1).await;
+        cluster.servers[0].query::<()>(&["FLUSHALL"]).await;
+        assert_busy!(rival.mutex(&name).try_lock().await);
+        guard.release().await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_roster_that_migrates_does_not_make_its_new_master_wait_for_absent_clients() {
     const FIRST_ROSTER: &str = "leasehold:roster{0}";
     let cluster = Cluster::without_replicas(2, &[]).await;

@@ -197,7 +197,10 @@ impl Restorer {
         for hold in missing.extract_if(.., |hold| hold.is_force_unlocked()) {
             self.lose(&hold);
         }
-        if restore != Restore::Never {
+        if restore == Restore::Never {
+            // The other master of a migration may allow a restore. The hold's renewal asks both.
+            missing.retain(|hold| !store.grace().is_some_and(|it| it.is_migrating(hold.name())));
+        } else {
             self.restore_all(&mut missing, &holds, restore, &mut found)
                 .await;
         }

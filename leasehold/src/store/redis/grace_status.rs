@@ -40,12 +40,19 @@ impl GraceStatus<'_> {
     }
 
     pub(in crate::store) fn is_checking(self, name: &Name) -> bool {
+        self.rosters_of(name).iter().any(|it| it.is_checking())
+    }
+
+    /// Returns `true` if the lock `name` may be on either of two masters.
+    pub(crate) fn is_migrating(self, name: &Name) -> bool {
+        self.rosters_of(name).len() > 1
+    }
+
+    fn rosters_of(self, name: &Name) -> Vec<Arc<Roster>> {
         let store = self.0.get().ok();
         let topology = store.as_ref().and_then(|store| store.discovery.get());
-        topology.is_some_and(|it| {
-            let mut rosters = it.rosters_of(it.route(|| Some(name.as_str())));
-            rosters.any(|roster| roster.is_checking())
-        })
+        let rosters = topology.map(|it| it.rosters_of(it.route(|| Some(name.as_str()))));
+        rosters.into_iter().flatten().collect()
     }
 
     fn rosters(self) -> Vec<Arc<Roster>> {

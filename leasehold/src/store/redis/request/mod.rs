@@ -89,6 +89,7 @@ fn submit_to<O: Operation>(
         form: Form::First,
         sent: None,
         redirects: 0,
+        source: None,
         admission: None,
         waiting_since: None,
     };
@@ -204,6 +205,8 @@ struct Request {
     form: Form,
     sent: Option<Sent>,
     redirects: u32,
+    /// The node that has replied with `ASK`, because it lacks the keys. It may have lost them.
+    source: Option<Box<Target>>,
     /// Lets a check be in flight.
     admission: Option<OwnedSemaphorePermit>,
     /// When it has first had to wait for a connection or a further command.
@@ -770,7 +773,9 @@ impl Request {
                 "too many redirects: the cluster nodes disagree on which one serves the key's slot",
             )));
         }
-        Step::Send(Form::Script, Route::Redirect(target.session, redirect))
+        let session = Arc::clone(&target.session);
+        self.source = matches!(redirect, Redirect::Ask(..)).then(|| Box::new(target));
+        Step::Send(Form::Script, Route::Redirect(session, redirect))
     }
 
     /// Makes the `error` of a redirect transient if the server has become a replica, in which case
@@ -827,6 +832,7 @@ impl Request {
         if checks.reports_loss
             || in_flight.is_pending()
             || self.replicas > 0
+            || self.source.is_some()
             || !connection.is_open()
             || (checks.writes_data && self.awaits_fresh_replicas(&target, checks))
             || self.claim(&target, checks).is_some()

@@ -1,6 +1,7 @@
 //! Decides whether a caller may rely on a reply: checks the master's era and role, ends stale
 //! connections, and waits for the replicas.
 
+use std::ptr;
 use std::sync::Arc;
 
 use super::{Call, ReplyChecks, Request, Target};
@@ -62,31 +63,37 @@ impl Request {
         roster.is_some_and(|it| !session.data_writes.skips(it.has_replicas(now), now))
     }
 
+    /// Returns the nodes whose keys have decided the reply from `target`.
+    fn deciding_nodes<'t>(&'t self, target: &'t Target) -> impl Iterator<Item = &'t Target> {
+        self.source.as_deref().into_iter().chain([target])
+    }
+
     /// Checks that a reply which reports a loss is from a master, and that no restore has followed it.
     async fn verify_loss(&self, target: &Target) -> Result<()> {
-        let (session, options, read_at) = (&target.session, &self.options, Clock::Boot.now());
-        let roster = session.roster.as_ref().filter(|_| !options.is_recovery);
-        let roster = roster.filter(|it| it.on_missing_hold(session, read_at));
-        let deadline = options.reply_deadline();
-        demotion::verify(&session.connection, self.follow_up_priority(), deadline).await?;
-        let Some(roster) = roster else {
-            return Ok(());
-        };
-        let times = (self.waiting_since.unwrap_or(target.queued_at), read_at);
-        match roster.explain_loss(session, times, deadline).await? {
-            LossVerdict::Lost => Ok(()),
-            LossVerdict::StayedExclusive => {
+        let (options, read_at) = (&self.options, Clock::Boot.now());
+        let rosters = self.deciding_nodes(target).filter_map(|node| {
+            let roster = node.session.roster.as_ref()?;
+            let explains = !options.is_recovery && roster.on_missing_hold(&node.session, read_at);
+            explains.then_some((roster, node))
+        });
+        let rosters = Vec::from_iter(rosters);
+        let (connection, deadline) = (&target.session.connection, options.reply_deadline());
+        demotion::verify(connection, self.follow_up_priority(), deadline).await?;
+        for (roster, node) in rosters {
+            let submitted_at = node.queued_at.min(self.waiting_since.unwrap_or(read_at));
+            let verdict = roster.explain_loss(&node.session, (submitted_at, read_at), deadline);
+            let verdict = verdict.await?;
+            if verdict != LossVerdict::Lost {
                 options.in_flight.mark_stayed_exclusive(roster.unlocked());
-                Ok(())
             }
-            LossVerdict::Outdated => {
-                options.in_flight.mark_stayed_exclusive(roster.unlocked());
-                let server = &session.connection.server;
-                Err(Error::unavailable(format!(
+            if verdict == LossVerdict::Outdated {
+                let server = &node.session.connection.server;
+                return Err(Error::unavailable(format!(
                     "{server} had lost locks of this client, which has restored them since"
-                )))
+                )));
             }
         }
+        Ok(())
     }
 
     /// Returns what the master's era must confirm before the caller may see the reply.
@@ -189,10 +196,15 @@ impl Request {
             });
         }
         // This comes last, so that the watchdog gets a new hold right after it.
-        if let Some((roster, reply)) = self.grant(&target, checks) {
+        for node in self.deciding_nodes(&target) {
+            // Only a new hold relies on the absence of a key.
+            let applies = |reply: &GrantReply<'_>| reply.lease.is_new || ptr::eq(node, &target);
+            let Some((roster, reply)) = self.grant(node, checks).filter(|it| applies(&it.1)) else {
+                continue;
+            };
             let deadline = self.decision_deadline(&target, checks);
-            if let Err(error) = Box::pin(roster.confirm(session, reply, in_flight, deadline)).await
-            {
+            let confirmed = Box::pin(roster.confirm(&node.session, reply, in_flight, deadline));
+            if let Err(error) = confirmed.await {
                 return Outcome::Unknown(for_each_hold(error, checks).with_unknown_outcome());
             }
         }
