@@ -45,6 +45,18 @@ pub(in crate::engine) fn warn_of_expiring_number(shared: &Shared, name: &Name) {
     warn(shared, "number_with_ttl", name, message);
 }
 
+/// Returns the holds of `name` in the enclosing calls that can keep `request` from succeeding.
+pub(in crate::engine) fn enclosing_rivals(
+    engine: &Engine,
+    request: &AcquireRequest,
+    name: &Name,
+) -> Vec<Arc<Hold>> {
+    let mut held = enclosing_holds_of(&engine.shared, name);
+    // A RedLock can do without the one server on which the caller has an ordinary lock.
+    held.retain(|hold| hold.spec.settings.is_vote || !request.settings.is_vote);
+    held
+}
+
 /// Fails if a caller that is about to wait for `name` keeps it busy itself, and would do so forever. Warns if only
 /// `limit`, the end of a lease or a higher total can end the wait.
 pub(in crate::engine) fn check_self_deadlock(
@@ -53,9 +65,7 @@ pub(in crate::engine) fn check_self_deadlock(
     name: &Name,
     limit: WaitLimit,
 ) -> Result<()> {
-    let mut held = enclosing_holds_of(&engine.shared, name);
-    // A RedLock can do without the one server on which the caller has an ordinary lock.
-    held.retain(|hold| hold.spec.settings.is_vote || !request.settings.is_vote);
+    let held = enclosing_rivals(engine, request, name);
     let message = match (request.kind, held.last().map(|hold| hold.spec.kind)) {
         (_, None) | (Kind::Read, Some(Kind::Read)) => return Ok(()),
         (Kind::Permits(_), _) => return check_nested_permits(engine, request, &held, limit),

@@ -13,8 +13,7 @@ use super::listener::open_inbox;
 use super::machine::Link;
 use super::maintain::QuorumHold;
 use super::node::Nodes;
-use crate::engine::acquire::mistakes::check_self_deadlock;
-use crate::engine::hold::scope::enclosing_holds_of;
+use crate::engine::acquire::mistakes::{check_self_deadlock, enclosing_rivals};
 use crate::engine::send::budget::Budget;
 use crate::engine::spec::request::WaitLimit;
 use crate::engine::stall::call::{Caller, Restart, Restartable};
@@ -56,10 +55,9 @@ pub(crate) fn acquire(
 
 /// Reports a deadlock if an enclosing call holds this RedLock. Its majority need not include any particular server.
 fn check_not_enclosed(nodes: &Nodes, limit: WaitLimit) -> Result<()> {
-    let held = nodes.all.iter().find(|node| {
-        let holds = enclosing_holds_of(&node.engine.shared, &node.request.name);
-        holds.iter().any(|hold| hold.spec.settings.is_vote)
-    });
+    let mut servers = nodes.all.iter();
+    let held =
+        servers.find(|it| !enclosing_rivals(&it.engine, &it.request, &it.request.name).is_empty());
     held.map_or(Ok(()), |node| {
         check_self_deadlock(&node.engine, &node.request, &node.request.name, limit)
     })
