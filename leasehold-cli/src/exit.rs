@@ -44,23 +44,6 @@ Exit codes:
   78      Server configuration error: TLS failed (certificate, host name),
           scripting is disabled, or doctor found an error";
 
-/// The exit code section of `help run`: the rows of [`TABLE`] that apply to `run`, in brief.
-pub(crate) const RUN_TABLE: &str = "\
-Exit codes:
-  0..255  The exit code of CMD
-  128+N   Signal N killed CMD, or interrupted the wait
-  126     CMD could not be executed
-  127     CMD was not found
-  64      Invalid option, name or URL
-  65      The key has the wrong type or format, or the server is unsupported
-  69      The server is unavailable; a retry may succeed
-  70      Internal or operating system error
-  75      The lock is busy, or --cron or --once-per skipped the run
-  76      The lock was lost or about to expire, or CMD exceeded --max-hold
-  77      Authentication failed, or an ACL permission is missing
-  78      TLS failed, or scripting is disabled
-";
-
 /// Parses [`TABLE`] into pairs of a code and its meaning.
 pub(crate) fn rows() -> Vec<(String, String)> {
     let mut rows: Vec<(String, String)> = Vec::new();

@@ -336,7 +336,7 @@ pub(crate) enum Command {
     ///
     /// The man page describes signals, termination, background processes and the environment of
     /// CMD. Read it with `leasehold man run | man -l -`.
-    #[command(after_long_help = [crate::exit::RUN_TABLE, examples::RUN].join("\n"))]
+    #[command(after_long_help = [crate::exit::TABLE, examples::RUN].join("\n\n"))]
     #[command(override_usage = RUN_USAGE)]
     Run(Box<Run>),
 
