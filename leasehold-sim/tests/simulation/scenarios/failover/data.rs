@@ -1,7 +1,7 @@
 //! Writes of data on a master whose replica is slow.
 
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, JobOutcome};
+use leasehold_sim::{Client, JobOutcome, RunOutcome};
 
 use super::{LOCK, Shard, assert_at_most, lock, on_topologies, time_to_lock};
 use crate::scenarios::support::{App, millis, secs};
@@ -81,6 +81,45 @@ fn a_claim_outlasts_a_lagging_master() {
             "{outcome:?}"
         );
     });
+}
+
+#[test]
+fn latches_semaphores_and_outcomes_outlast_a_lagging_master() {
+    // A later write would wait for the replica on behalf of an earlier one, so each has its own crash.
+    for write in ["latch", "semaphore", "total", "outcome"] {
+        simulate(async move {
+            let shard = Shard::start(Topology::HostList, 1).await;
+            let app = shard.connect().await;
+            let job = |app: &App| app.client.job(LOCK, secs(100 * 365 * 24 * 3600));
+            let (run, _guard) = job(&app).try_start().await.unwrap();
+            let _lag = shard.impair_replication(Effect::Delay(secs(1)));
+            let client = &app.client;
+            match write {
+                "latch" => assert!(client.latch(COUNTER).try_set(3).await.unwrap()),
+                "semaphore" => client
+                    .counting_semaphore(COUNTER)
+                    .add_permits(3)
+                    .await
+                    .unwrap(),
+                "total" => client
+                    .permit_semaphore(COUNTER)
+                    .set_permits(3)
+                    .await
+                    .unwrap(),
+                _ => run.finish(RunOutcome::Succeeded).await.unwrap(),
+            }
+            let reader = crash_with(&shard, &app).await;
+            if write == "outcome" {
+                assert!(job(&reader).status().await.unwrap().last_success.is_some());
+            } else {
+                assert_eq!(
+                    reader.client.counter(COUNTER).load().await.unwrap(),
+                    3,
+                    "{write}"
+                );
+            }
+        });
+    }
 }
 
 #[test]
