@@ -117,6 +117,12 @@ fn claim_text(status: &JobStatus) -> String {
     let mut text = match status.claimed_until {
         None => "no claim".to_owned(),
         Some(end) => match end.duration_since(status.now) {
+            Ok(_) if claiming_run(status).is_some_and(JobRun::is_unstarted) => {
+                format!(
+                    "due until {}, because its run did not start",
+                    format_time(end)
+                )
+            }
             Ok(left) => format!(
                 "claimed until {} (in {})",
                 format_time(end),

@@ -203,6 +203,8 @@ fn only_a_command_that_has_run_uses_up_its_period(fixture: &Fixture) {
             summary(&record(fixture)["last_run"]),
             json!([1, "failed", code])
         );
+        let shown = fixture.exec(&["job", "job"]).stdout;
+        assert!(shown.starts_with("job: due until "), "{shown}");
     }
     assert_run(fixture, ONCE, "exit 127", 127);
     assert_run(fixture, ONCE, "touch ran", 75);

@@ -60,6 +60,13 @@ impl JobRun {
     pub fn ended(&self) -> Option<SystemTime> {
         self.ended.map(system_time)
     }
+
+    /// Returns `true` if the run has [failed before its work started](crate::ActiveRun::finish_unstarted), which
+    /// leaves its period due.
+    #[must_use]
+    pub fn is_unstarted(&self) -> bool {
+        self.is_unstarted
+    }
 }
 
 /// How a run of a job ended.
