@@ -334,7 +334,7 @@ fn describe() {
     Gauge::describe(
         GRACE,
         Unit::Count,
-        "Clients with a master in its failover grace",
+        "Clients with a master whose new locks are paused",
     );
     Gauge::describe(
         LEADER,
