@@ -33,6 +33,9 @@ pub(super) async fn wait(
         holders = status.as_ref().and_then(view::holders);
         if !check_free(&task, &mut semaphore, status)? {
             grace.running = None;
+            if !task.semaphore && deadline.is_none_or(|it| Instant::now() < it) {
+                until_deadline(deadline, grace.on_held(client, &task.lock.name)).await;
+            }
             return Ok(false);
         }
         Ok(task.semaphore || grace.is_over(store, client, &task.lock.name).await?)

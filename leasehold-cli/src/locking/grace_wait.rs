@@ -2,6 +2,7 @@
 
 use leasehold::cli_support::{PauseReading, read_pause};
 use leasehold::{Client, Error};
+use tokio::time::Instant;
 
 use super::grace_warning::{connect_watcher, warn_of_failure};
 use crate::config::StoreConfig;
@@ -13,12 +14,25 @@ pub(crate) struct GraceWait {
     pub(crate) running: Option<PauseReading>,
     /// A client with the setting, which reports a grace and starts it.
     watcher: Option<Client>,
+    /// The latest reading, once a poll has found the lock held.
+    held_in: Option<PauseReading>,
+    /// Until then, the holder may restore a lock that appears free.
+    doubted_until: Option<Instant>,
 }
 
 impl GraceWait {
-    /// Returns `true` unless the master of the lock `name` is known to be in its grace.
+    /// Records that a poll has found the lock `name` held.
+    pub(crate) async fn on_held(&mut self, client: &Client, name: &str) {
+        self.doubted_until = None;
+        if self.held_in.is_none() {
+            // After an error, the next poll tries again.
+            self.held_in = read_pause(client, Some(name), None).await.ok();
+        }
+    }
+
+    /// Returns `true` unless the master of the lock `name` is known to be in its grace, or to have lost data.
     ///
-    /// Within a grace, an outage is an error. Otherwise a grace that cannot be read causes only a warning.
+    /// Within a grace, or once the lock has been held, an outage is an error. Otherwise a grace that cannot be read causes only a warning.
     pub(crate) async fn is_over(
         &mut self,
         store: &StoreConfig,
@@ -33,8 +47,13 @@ impl GraceWait {
             result => result,
         };
         let pause = match result {
-            Ok(pause) => Some(pause).filter(|pause| !pause.remaining.is_zero()),
-            Err(error) if error.is_retryable() && self.running.is_some() => return Err(error),
+            Ok(pause) => {
+                self.compare(pause);
+                Some(pause).filter(|pause| !pause.remaining.is_zero())
+            }
+            Err(error) if error.is_retryable() && self.running.or(self.held_in).is_some() => {
+                return Err(error);
+            }
             Err(error) => {
                 warn_of_failure(store, 0, &error);
                 None
@@ -54,7 +73,17 @@ impl GraceWait {
                  master; still waiting",
             ),
         }
-        Ok(self.running.is_none())
+        let is_doubted = self.doubted_until.is_some();
+        self.doubted_until.take_if(|until| *until <= Instant::now());
+        Ok(self.running.is_none() && !is_doubted)
+    }
+
+    fn compare(&mut self, pause: PauseReading) {
+        if let Some(earlier) = &mut self.held_in
+            && let Some(delay) = pause.doubt_since(std::mem::replace(earlier, pause))
+        {
+            self.doubted_until = Some(Instant::now() + delay);
+        }
     }
 
     async fn replace_watcher(&mut self, store: &StoreConfig) -> Result<(), Error> {

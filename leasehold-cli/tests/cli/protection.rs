@@ -3,8 +3,9 @@
 //! A test ends a grace by moving its start back. The simulation waits for it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use leasehold_test::proxy::{Action, Point, Trigger};
+use leasehold_test::proxy::{Action, Direction, Flow, Point, Trigger};
 use leasehold_test::{Cluster, DURABLE, Group, Proxy, Server};
 
 use crate::run::recovery::{Holder, JOB};
@@ -224,6 +225,37 @@ async fn wait_keeps_one_watcher_for_a_grace_that_lacks_its_replica() {
     }
     let after = server.calls("client|setname").await + server.calls("client").await;
     assert!(after - before < 8, "{before} {after}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wait_gives_a_holder_the_time_to_restore_its_lock() {
+    let (fixture, mut server) = (&Fixture::local(), Server::start().await);
+    let link = Proxy::start(server.port()).await;
+    let holder = leasehold::Client::connect(&link.url()).await.unwrap();
+    let guard = holder.mutex("job").lock().await.unwrap();
+    let waiter_link = Proxy::start(server.port()).await;
+    let is_peek = |words: &[String]| words.iter().any(|word| word == "peek");
+    let peek = || {
+        waiter_link.inject(
+            Trigger::matching(is_peek),
+            Point::AfterExecution,
+            Action::Delay(Duration::ZERO),
+        )
+    };
+    let before = peek();
+    let mut command = fixture.leasehold(&["wait", "job"]);
+    let mut waiter = Process::spawn(command.env("LEASEHOLD_URL", waiter_link.url()));
+    before.fired().await;
+    link.set_flow(Direction::Requests, Flow::Stopped);
+    let after = peek();
+    server.restart().await;
+    after.fired().await;
+    link.set_flow(Direction::Requests, Flow::Immediate);
+    drop(holder.mutex("other").lock().await.unwrap());
+    assert!(waiter.is_running());
+    guard.release().await.unwrap();
+    let result = waiter.wait();
+    assert_eq!(result.code, 0, "{result:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -222,6 +222,10 @@ impl Process {
         self.child().id().to_string()
     }
 
+    pub(crate) fn is_running(&mut self) -> bool {
+        self.child().try_wait().expect("cannot wait").is_none()
+    }
+
     pub(crate) fn signal(&mut self, signal: &str) {
         let pid = self.pid();
         kill(signal, &pid);

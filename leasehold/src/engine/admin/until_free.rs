@@ -6,17 +6,19 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use crate::engine::acquire::mistakes::warn_of_expiring_number;
+use crate::engine::context::retry::retry;
 use crate::engine::context::shared::Shared;
 use crate::engine::spec::request::MIN_REQUEST_TIME;
 use crate::engine::state::Engine;
 use crate::engine::wait::slow_poll::Observation;
 use crate::engine::wait::subscriptions::{Poller, Subscription, TTL_RESOLUTION};
 use crate::error::{Error, Result};
+use crate::model::grace::PauseReading;
 use crate::model::{LockKind, Name, Timestamp, Wire};
 use crate::op::{Inspected, Operation, any, plain};
-use crate::store::{Purpose, RequestOptions, Store};
+use crate::store::{Outcome, Purpose, RequestOptions, Store};
 
-/// Returns `false` only if a reply at the end of `wait` still shows a holder.
+/// Returns `false` only if a reply at the end of `wait` still shows a holder, or one may yet restore the lock.
 pub(crate) fn wait_until_free<'a>(
     engine: &'a Engine,
     name: &'a Name,
@@ -29,14 +31,31 @@ pub(crate) fn wait_until_free<'a>(
         let wait = pin!(async {
             let mut subscription = None;
             let mut wire = engine.default_wire;
+            let mut held_in: Option<PauseReading> = None;
             loop {
                 let retry_until = deadline.max(clock.now().after(MIN_REQUEST_TIME));
                 let lock = inspect(shared, name, wire, retry_until).await?;
                 let Some(lock) = lock.filter(|lock| lock.holder_count > 0) else {
-                    return Ok(true);
+                    let Some(earlier) = held_in else {
+                        return Ok(true);
+                    };
+                    let pause = *held_in.insert(read_pause(engine, name, retry_until).await?);
+                    let Some(delay) = pause.doubt_since(earlier) else {
+                        return Ok(true);
+                    };
+                    if !clock.is_before(deadline) {
+                        return Ok(false);
+                    }
+                    clock
+                        .sleep_until(clock.now().after(delay).min(deadline))
+                        .await;
+                    continue;
                 };
                 if !clock.is_before(deadline) {
                     return Ok(false);
+                }
+                if held_in.is_none() {
+                    held_in = Some(read_pause(engine, name, retry_until).await?);
                 }
                 if lock.kind == LockKind::Permits {
                     // Without holders, this semaphore will be a number.
@@ -57,6 +76,20 @@ pub(crate) fn wait_until_free<'a>(
         });
         shared.call(wait).await
     })
+}
+
+async fn read_pause(engine: &Engine, name: &Name, retry_until: Timestamp) -> Result<PauseReading> {
+    let (shared, prefix) = (&engine.shared, engine.prefix()?);
+    let Some(grace) = shared.store.grace() else {
+        return Ok(PauseReading::NONE);
+    };
+    let deadline = retry_until.max(shared.clock.now().after(MIN_REQUEST_TIME));
+    let attempt = || async {
+        let deadline = deadline.min(shared.call_deadline());
+        let pause = grace.read_pause(Some(name), prefix, None, deadline).await;
+        pause.map_or_else(Outcome::NotExecuted, Outcome::Done)
+    };
+    retry(shared.clock, deadline, attempt).await
 }
 
 /// Only the client's default format says whether a string may be another library's lock.

@@ -205,15 +205,7 @@ impl GraceStatus<'_> {
         let reads = sessions
             .iter()
             .map(|it| roster::read_pause(&it.connection, prefix, deadline));
-        let of_rosters = PauseReading {
-            remaining: try_join_all(reads.collect())
-                .await?
-                .into_iter()
-                .max()
-                .unwrap_or_default(),
-            has_started: true,
-            is_restore: true,
-        };
+        let of_rosters = longest(try_join_all(reads.collect()).await?);
         let Some(longest_lease) = longest_lease else {
             return Ok(of_rosters);
         };
@@ -231,12 +223,18 @@ impl GraceStatus<'_> {
         let reads = sessions
             .iter()
             .map(|it| grace.read_pause(it, sentinels, deadline));
-        let pauses = try_join_all(reads.collect()).await?.into_iter();
-        Ok(pauses
-            .chain([of_rosters])
-            .max_by_key(|it| it.remaining)
-            .unwrap_or(PauseReading::NONE))
+        let mut pauses = try_join_all(reads.collect()).await?;
+        pauses.push(of_rosters);
+        Ok(PauseReading {
+            open_era: of_rosters.open_era,
+            ..longest(pauses)
+        })
     }
+}
+
+fn longest(pauses: Vec<PauseReading>) -> PauseReading {
+    let longest = pauses.into_iter().max_by_key(|it| it.remaining);
+    longest.unwrap_or(PauseReading::NONE)
 }
 
 fn remaining_pause(session: &Session) -> Option<Duration> {

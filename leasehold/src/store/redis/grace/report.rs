@@ -39,7 +39,7 @@ impl FailoverGrace {
         Ok(PauseReading {
             remaining: time_until_counted(Claim::NewHold, age, self.settings.longest_lease),
             has_started: era.is_some(),
-            is_restore: false,
+            ..PauseReading::NONE
         })
     }
 }

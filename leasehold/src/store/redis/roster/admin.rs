@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use super::script::{ROSTER, Reply, SILENT, TRAILER, Target};
 use crate::error::Result;
+use crate::model::grace::PauseReading;
 use crate::model::roster::roster_key;
-use crate::model::{ClientId, Timestamp, Unlocked};
+use crate::model::{ClientId, Timestamp, Unlocked, millis};
 use crate::store::redis::error;
 use crate::store::redis::grace::marker::key_in_cluster;
 use crate::store::redis::io::lanes::Priority;
@@ -69,26 +70,32 @@ async fn run(
         let target = Target {
             key,
             scripts,
-            has_info: false,
+            has_info: true,
         };
         pipeline.append(&target.call(action, argument));
     }
     send(connection, &pipeline, deadline).await
 }
 
-/// Returns for how long the roster of `prefix` stays closed if no client returns. Writes nothing.
+/// Returns the open era of the roster of `prefix`, or for how long it stays closed if no client returns. Writes nothing.
 pub(in crate::store::redis) async fn read_pause(
     connection: &Connection,
     prefix: &str,
     deadline: Timestamp,
-) -> Result<Duration> {
-    match run(connection, &[prefix], ("peek", ""), deadline).await {
-        Ok(Value::Nil) => Ok(Duration::ZERO),
-        Ok(reply) => Ok(Reply::parse(&reply)?.reading.pause.unwrap_or_default()),
-        Err(error) if error.is_retryable() => Err(error),
-        // Clients do without the roster on such a server.
-        Err(_) => Ok(Duration::ZERO),
-    }
+) -> Result<PauseReading> {
+    let reading = match run(connection, &[prefix], ("peek", ""), deadline).await {
+        Err(error) if error.is_retryable() => return Err(error),
+        // Clients do without the roster on a server that refuses it.
+        Ok(Value::Nil) | Err(_) => return Ok(PauseReading::NONE),
+        Ok(reply) => Reply::parse(&reply)?.reading,
+    };
+    let start = reading.server_time.saturating_sub(millis(reading.age));
+    Ok(PauseReading {
+        remaining: reading.pause.unwrap_or_default(),
+        has_started: true,
+        is_restore: true,
+        open_era: reading.pause.is_none().then_some(start),
+    })
 }
 
 /// Tells the clients of these `holds` of the lock `name` not to restore them. This is best effort.

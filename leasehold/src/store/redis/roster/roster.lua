@@ -7,7 +7,7 @@
 -- ARGV[2]  the client's ID, or for 'note', checksums of holds with a space between them
 -- ARGV[3]  1 if the script may call INFO, or else 0
 -- ARGV     for 'read' and 'leave', from the fourth: the arguments of `read`, below
--- reply    an array of names and values | nil for 'note', and for 'peek' without a roster
+-- reply    an array of names and values | nil for 'note', and for 'peek' without a roster or after its open era has ended
 local roster, action, client, has_info = KEYS[1], ARGV[1], ARGV[2], ARGV[3] == '1'
 
 -- All times are in ms. `model/roster` explains the first six.
@@ -365,7 +365,8 @@ end
 
 if action == 'peek' then
     clamp_times()
-    return state.era_id and describe()
+    local has_ended = is_open and detect_loss(field(info('server'), 'run_id'), info('replication'))
+    return state.era_id and not has_ended and describe() or nil
 end
 redis.call('hdel', roster, 'leasehold:probe')
 if action == 'note' then
