@@ -119,6 +119,28 @@ async fn a_waiting_job_keeps_its_period_if_the_claim_times_out() {
 }
 
 #[tokio::test]
+async fn a_claim_that_times_out_leaves_the_period_to_the_next_caller() {
+    let server = Server::start().await;
+    let proxy = Proxy::start(server.port()).await;
+    let builder = long_timeouts().call_timeout(WAIT);
+    let client = builder.connect(&proxy.url()).await.unwrap();
+    let trigger = Trigger::script("job_claim");
+    let fault = proxy.inject(trigger, Point::AfterExecution, Action::Stall);
+    let job = client.job("x", CENTURY);
+    let failed = job.try_run(async |_period, _lease| 1).await;
+    assert!(matches!(failed, Err(Error::Timeout(_))), "{failed:?}");
+    fault.resume();
+    eventually("the mutex is free", async || {
+        !server.query::<bool>(&["EXISTS", "x"]).await
+    })
+    .await;
+    let next = Client::connect(&server.url()).await.unwrap();
+    let job = next.job("x", CENTURY);
+    let outcome = job.try_run(async |_period, _lease| 2).await;
+    assert_eq!(outcome.unwrap(), JobOutcome::Ran(2));
+}
+
+#[tokio::test]
 async fn a_run_does_not_start_if_the_mutex_is_lost_before_the_claim() {
     let (server, proxy, client) = start().await;
     let trigger = Trigger::script("job_claim");

@@ -67,7 +67,7 @@ use crate::op::job_record::{Inspect, Keys, Reset};
 /// |---|---|
 /// | The process crashes before its claim | Another caller can claim the period once the mutex is free |
 /// | The call is canceled during its claim | The client logs a warning, and records the run as interrupted, so that the next caller runs it. `run_until` finishes the claim and the run instead, unless the store is down |
-/// | The reply to a claim is lost | The client retries, and the work runs once. If the retries fail, the period may be claimed without a run |
+/// | The reply to a claim is lost | The client retries, and the work runs once. If the retries fail, it records the run as interrupted, like any other outcome |
 /// | The work ends while the store is unavailable | The client retries the outcome until one TTL after the release, and logs a warning if that fails. An exit ends the retries within 2 s, or at once if the server is down. The run then counts as abandoned, so `attempts` can repeat work that succeeded |
 /// | `close_and_release` precedes the outcome | The run loses its mutex, and `attempts` can repeat it |
 /// | The host of a local store reboots | The claim and the recorded runs are kept like a counter. A power failure can lose them |
@@ -248,8 +248,8 @@ impl Job {
     /// # Errors
     ///
     /// Returns the errors of [`Mutex::try_lock`](crate::Mutex::try_lock) apart from `Busy`, and [`Error::Lost`]
-    /// if the mutex is lost before `work` completes. After an error, the period may be claimed
-    /// although `work` did not start.
+    /// if the mutex is lost before `work` completes. If an outage begins during the claim and outlasts the
+    /// mutex, the period may stay claimed although `work` did not start.
     ///
     /// # Cancel safety
     ///

@@ -1,4 +1,4 @@
-//! Keeps a canceled claim from using up its period.
+//! Keeps a claim that is canceled or gets no reply from using up its period.
 
 use std::sync::Arc;
 

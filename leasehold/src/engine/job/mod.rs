@@ -455,8 +455,12 @@ impl<'a> Job<'a> {
             return Ok(None);
         };
         pending.finish();
-        owned.before_release = None;
-        let recorder = Arc::new(recorder(is_recorded.inspect_err(|_| known.set(None))?));
+        // After an outage, the store may have executed the claim.
+        if is_recorded.as_ref().is_err_and(|it| !it.is_retryable()) {
+            owned.before_release = None;
+            known.set(None);
+        }
+        let recorder = Arc::new(recorder(is_recorded?));
         owned.before_release = Some(Arc::<Recorder>::clone(&recorder));
         hold.check_not_lost()?;
         Ok(Some(Started {
