@@ -48,7 +48,7 @@ impl PermitSemaphore {
         Self { inner, driver }
     }
 
-    /// Sets the total number of permits with which this handle creates a missing semaphore.
+    /// Sets the number of permits. This handle gets no permit while that many are held, by any client.
     ///
     /// See the async [`PermitSemaphore::size`](crate::PermitSemaphore::size).
     #[must_use]
@@ -301,7 +301,9 @@ impl PermitSemaphore {
         self.driver.call(self.inner.acquired_permits())
     }
 
-    /// Returns the total number of permits, held or available, or 0 if it has not been set.
+    /// Returns the total number of permits, held or available.
+    ///
+    /// For a missing semaphore, returns the handle's [`size`](Self::size), or 0 if it has none.
     ///
     /// # Errors
     ///

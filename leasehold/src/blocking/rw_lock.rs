@@ -53,6 +53,8 @@ impl RwLock {
 
     /// Acquires a shared read lock, blocking until there is no writer.
     ///
+    /// This also waits behind a waiting writer that has [preference](crate::RwLock::prefer_writers).
+    ///
     /// To cancel the wait from another thread, use
     /// [`read_interruptibly`](Self::read_interruptibly).
     ///
@@ -82,7 +84,7 @@ impl RwLock {
     }
 
     /// Attempts to acquire a read lock without waiting, or fails with [`Busy`](crate::Error::Busy)
-    /// if there is a writer.
+    /// if a writer holds the lock or waits for it with [preference](crate::RwLock::prefer_writers).
     ///
     /// # Errors
     ///

@@ -53,8 +53,8 @@ use crate::model::{HoldId, Token};
 ///
 /// # Losing a lock
 ///
-/// If any lock is lost, the guard's [lease](MultiGuard::lease) reports the loss and the remaining
-/// locks are released immediately.
+/// If any lock is lost, the guard's [lease](MultiGuard::lease) reports the loss. The other locks
+/// stay held until the guard is released or dropped.
 ///
 /// # Fairness
 ///

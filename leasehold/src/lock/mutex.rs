@@ -40,8 +40,9 @@ use crate::model::{HoldId, Identity, LockKind, Wire};
 /// # Reentrancy
 ///
 /// The mutex is not reentrant by default: a second `lock()` waits for the first guard to be
-/// released, even in the same task. To re-enter, use [`MutexGuard::reenter`] or handles with the
-/// same [`owner`](Self::owner).
+/// released, even in the same task. Within the work of [`with`](Self::with), `run` or `while_held`,
+/// it fails instead of waiting forever. To re-enter, use [`MutexGuard::reenter`] or handles with
+/// the same [`owner`](Self::owner).
 ///
 /// # Fairness
 ///
@@ -100,7 +101,8 @@ impl<O: Order> Mutex<O> {
     ///
     /// # Errors
     ///
-    /// - [`Error::Config`] if the name or a setting is invalid.
+    /// - [`Error::Config`] if the name or a setting is invalid, or if the call would wait forever
+    ///   for the lock of an [enclosing call](crate::manual::reentrancy#limits).
     /// - [`Error::Protocol`] if the key contains application data or another kind of lock.
     /// - [`Error::Unavailable`] or [`Error::Timeout`] if the store is unavailable for longer than
     ///   the [outage timeout](Self::outage).
@@ -115,8 +117,9 @@ impl<O: Order> Mutex<O> {
     ///
     /// # Edge cases
     ///
-    /// - If the server is read-only, the call retries until the outage timeout. If it is out of
-    ///   memory, the call fails immediately.
+    /// - If the server is read-only, the call retries until the outage timeout.
+    /// - If the server is out of memory, a new call fails immediately. A call that has been waiting
+    ///   retries until the outage timeout.
     /// - If the lease expires before the grant arrives, the client releases the lock and retries.
     ///   If it reads a grant after its connection has closed, it sends the acquire again.
     /// - If a fencing token cannot be issued, the call fails without holding the lock.

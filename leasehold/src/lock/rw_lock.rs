@@ -38,7 +38,8 @@ use crate::op::Inspected;
 /// # Reentrancy
 ///
 /// The lock is not reentrant by default: a task deadlocks if it requests the write lock while
-/// holding a read lock, or the reverse. Use [`reenter`] to get another guard, [`downgrade`] to
+/// holding a read lock, or the reverse. Within the work of `with_read`, `with_write`, `run` or
+/// `while_held`, that request fails instead. Use [`reenter`] to get another guard, [`downgrade`] to
 /// turn a write guard into a read guard, or [`try_upgrade`] to write as the sole reader.
 ///
 /// A second read lock can also deadlock, as in tokio: it waits behind a waiting writer, which waits for
