@@ -326,10 +326,9 @@ impl ClientBuilder {
     ///
     /// Defaults to the [URL](StoreUrl#parameters)'s `replicas`, or else to 0.
     ///
-    /// Redis replication is asynchronous: if the master fails before it replicates a
-    /// lock, the new master can grant that lock again. If you require all replicas, whichever one
-    /// is promoted has every lock. If you require fewer, a replica without the lock may be
-    /// promoted.
+    /// Redis replication is asynchronous, so a new master can lack a recent lock. By default, its
+    /// holder [restores](crate::manual::failover) it. If you require all replicas, whichever one is
+    /// promoted has every lock. If you require fewer, a replica without the lock may be promoted.
     ///
     /// The client treats too few acknowledgments as an outage. An acquisition retries until it
     /// times out, then releases the lock on the master and returns [`Error::Unavailable`]. An
@@ -339,9 +338,10 @@ impl ClientBuilder {
     /// Each acquisition and renewal waits for the replication lag. A renewal also costs an extra round
     /// trip for `WAIT`. An acquisition usually saves that while the lag is below 20 ms.
     /// Adopting a lock, removing permits, setting a permit total, claiming a job's period,
-    /// recording its outcome, and writing a lock's or a leader's value also wait; counters, latches
-    /// and releases do not. Replicas may lag by up to three quarters of
-    /// [`response_timeout`](Self::response_timeout).
+    /// recording its outcome, and writing a lock's or a leader's value also wait. The release of a
+    /// lock does not, and counters and latches wait only [as they do by
+    /// default](crate::manual::guarantees#writes-of-data). Replicas may lag by up to three quarters
+    /// of [`response_timeout`](Self::response_timeout).
     ///
     /// On a master with two replicas, a value of 1 together with
     /// [`failover_grace`](Self::failover_grace) keeps locks exclusive when

@@ -20,8 +20,8 @@ pub enum Loss {
     Expired,
     /// The store no longer had the lock, although its lease had not expired.
     ///
-    /// Typical causes are a force-unlock, a deleted or evicted key, and a server restart or
-    /// failover.
+    /// Typical causes are a force-unlock and a deleted key. A restart, a flush, an eviction or a
+    /// failover causes it only if the client cannot [restore](crate::manual::failover) the lock.
     #[doc(alias = "deleted", alias = "evicted")]
     Removed,
     /// [`Client::close_and_release`](crate::Client::close_and_release) released the lock.

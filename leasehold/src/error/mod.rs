@@ -59,6 +59,8 @@ pub enum Error {
     ///
     /// Another client may have acquired it since. See [leases and
     /// loss](crate::manual::leases_and_loss).
+    ///
+    /// For a latch or a counting semaphore, this error means that the store may have lost its count.
     #[doc(alias = "IllegalMonitorStateException", alias = "expired")]
     Lost(LostError),
     /// A [`RedLock`](crate::RedLock) did not reach a quorum, for a reason other than contention.
@@ -85,7 +87,7 @@ pub enum Error {
     Timeout(TimeoutError),
     /// The store is unreachable, or is temporarily unable to serve requests.
     ///
-    /// That includes a master in its [failover grace](Self::grace_remaining).
+    /// That includes a master that [pauses new locks](Self::grace_remaining).
     #[doc(alias = "RedisConnectionException")]
     #[non_exhaustive]
     Unavailable {
@@ -203,10 +205,11 @@ impl Error {
         }
     }
 
-    /// Returns the rest of the [failover grace](crate::ClientBuilder::failover_grace) that has kept a
-    /// call from acquiring a lock, or `None` for any other error.
+    /// Returns the rest of the [pause](crate::manual::failover#during-a-pause) or the
+    /// [failover grace](crate::ClientBuilder::failover_grace) that has kept a call from acquiring a
+    /// lock, or `None` for any other error.
     ///
-    /// For `NoQuorum`, that is the time until enough servers have left their grace.
+    /// For `NoQuorum`, that is the time until enough servers grant locks again.
     #[must_use]
     pub fn grace_remaining(&self) -> Option<Duration> {
         match self {

@@ -198,8 +198,8 @@ impl<S: Side> Guard<S> {
 
     /// Waits until the lock is lost, returning immediately if it already is.
     ///
-    /// A lock is lost when the store reports that it is no longer held, or when its lease expires
-    /// without a renewal. Loss is permanent.
+    /// A lock is lost when its lease expires without a renewal. It is also lost when the store no
+    /// longer has it, unless the client [restores](crate::manual::failover) it. Loss is permanent.
     ///
     /// # Cancel safety
     ///
