@@ -140,7 +140,7 @@ enum What {
         #[arg(long, default_value = "target/interop")]
         drivers: PathBuf,
     },
-    /// Measure how long each library keeps the lock of a killed holder, and the cost of recovery.
+    /// Measure what each library does when a holder is killed, and when the server loses its data.
     Crash {
         /// Replace the "Crash recovery" section of this Markdown file with the results.
         #[arg(long)]
@@ -204,7 +204,7 @@ enum What {
         #[arg(long)]
         apart: Option<usize>,
     },
-    /// Child process of `beside`: the driver for Leasehold and rslock.
+    /// Child process of `beside`: the driver for the Rust libraries.
     #[command(hide = true)]
     Drive,
     /// Child process of `counts` and `allocations`.

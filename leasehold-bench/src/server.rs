@@ -47,10 +47,20 @@ impl Server {
     }
 
     /// Starts a server with `command`, to which it adds the address and the data directory.
-    pub(crate) async fn start_with(mut command: Command) -> Result<Self, BoxError> {
+    pub(crate) async fn start_with(command: Command) -> Result<Self, BoxError> {
+        let server = Self::spawn(command, free_port()?).await?;
+        server.open_era().await;
+        Ok(server)
+    }
+
+    /// Starts [`program`] on `port`, and writes nothing to it.
+    pub(crate) async fn start_empty(port: u16) -> Result<Self, BoxError> {
+        Self::spawn(Command::new(program()), port).await
+    }
+
+    async fn spawn(mut command: Command, port: u16) -> Result<Self, BoxError> {
         // Prefer tmpfs, to exclude disk latency.
         let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir())?;
-        let port = free_port()?;
         let program = command.get_program().to_owned();
         let mut child = command
             .args(["--port", &port.to_string(), "--bind", "127.0.0.1"])
@@ -65,7 +75,6 @@ impl Server {
         loop {
             if let Ok(mut server) = Self::at(url.clone()).await {
                 server.child = Some((child, directory));
-                server.open_era().await;
                 return Ok(server);
             }
             if begun.elapsed() > Duration::from_secs(10) || child.try_wait()?.is_some() {
@@ -106,7 +115,6 @@ impl Server {
     }
 
     /// Runs a command and discards its reply.
-    #[cfg(feature = "rivals")]
     pub(crate) async fn execute(&self, args: &[&str]) -> Result<(), BoxError> {
         let mut command = redis::Cmd::new();
         command.arg(args);

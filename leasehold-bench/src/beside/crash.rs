@@ -7,6 +7,7 @@ use leasehold::Client;
 use serde_json::json;
 use tokio::time::sleep;
 
+use super::data_loss;
 use super::driver::Driver;
 use super::library::{LEASEHOLD, LIBRARIES, Library};
 use super::ours::now;
@@ -22,7 +23,7 @@ const MAX_ROUNDS: u32 = 5;
 const TMPFS: &str = "/dev/shm";
 const TASKS: usize = 64;
 
-/// `folder` contains the non-Rust drivers.
+/// Also measures a loss of data. `folder` contains the non-Rust drivers.
 pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Result<(), BoxError> {
     let dir = tempfile::tempdir_in(TMPFS)?;
     let mut variants = vec![(&LIBRARIES[LEASEHOLD], Some(dir.path()))];
@@ -51,6 +52,7 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Re
         Target::AtMost(1.0),
         &seconds,
     );
+    data_loss::measure(report, folder).await?;
     throughput(run, report, dir.path()).await
 }
 

@@ -16,7 +16,7 @@ pub(crate) struct Library {
     pinned: Option<(&'static str, &'static str)>,
     /// The text that the library prepends to a lock name to form the key.
     pub(crate) key_prefix: &'static str,
-    /// Whether the library renews leases automatically.
+    /// Whether the library's driver can hold locks with automatic renewal, for `keep`.
     pub(crate) renews: bool,
     /// The warm-up time before the first measurement.
     pub(crate) warm_up: Duration,
@@ -28,12 +28,12 @@ const PYTHON: &str = include_str!("../../../leasehold-test/interop/python/requir
 const NODE: &str = include_str!("../../../leasehold-test/interop/node/package.json");
 const RUST: &str = include_str!("../../../Cargo.lock");
 
-/// Positions in [`LIBRARIES`]. Only these two have a fair lock and a read lock.
+/// Positions in [`LIBRARIES`]. Only their drivers have a fair lock and a read lock.
 pub(crate) const LEASEHOLD: usize = 0;
 pub(crate) const REDISSON: usize = 1;
 
 /// The chart highlights the first library.
-pub(crate) const LIBRARIES: [Library; 9] = [
+pub(crate) const LIBRARIES: [Library; 10] = [
     Library {
         word: "leasehold",
         name: "Leasehold",
@@ -115,6 +115,15 @@ pub(crate) const LIBRARIES: [Library; 9] = [
         renews: false,
         warm_up: Duration::ZERO,
     },
+    Library {
+        word: "redissun",
+        name: "redissun",
+        folder: None,
+        pinned: Some((RUST, "name = \"redissun\"\nversion = \"")),
+        key_prefix: "",
+        renews: false,
+        warm_up: Duration::ZERO,
+    },
 ];
 
 /// Leasehold with fencing tokens, which only the throughput tables include.
@@ -126,7 +135,7 @@ pub(crate) const FENCED: Library = Library {
 
 impl Library {
     pub(crate) fn is_built(&self) -> bool {
-        self.word != "rslock" || cfg!(feature = "rivals")
+        !matches!(self.word, "rslock" | "redissun") || cfg!(feature = "rivals")
     }
 
     /// Returns the name and version.

@@ -2,6 +2,7 @@
 
 mod contention;
 pub(crate) mod crash;
+mod data_loss;
 mod driver;
 mod library;
 mod ours;

@@ -1,4 +1,4 @@
-//! The driver for Leasehold and rslock.
+//! The driver for Leasehold, rslock and redissun.
 //!
 //! Implements the part of `leasehold-test/interop/README.md` that the benchmark needs, one request
 //! at a time.
@@ -59,6 +59,8 @@ enum Connection {
     Leasehold(Client, Option<Duration>),
     #[cfg(feature = "rivals")]
     Rslock(rslock::LockManager),
+    #[cfg(feature = "rivals")]
+    Redissun(redissun::Client),
 }
 
 /// A lock that a task holds until it is signaled to release it.
@@ -147,6 +149,8 @@ impl Driver {
             },
             #[cfg(feature = "rivals")]
             Connection::Rslock(manager) => Contender::Rslock(manager.clone(), name.to_owned()),
+            #[cfg(feature = "rivals")]
+            Connection::Redissun(client) => Contender::Redissun(client.clone(), name.to_owned()),
         })
     }
 
@@ -239,6 +243,11 @@ impl Connection {
             "rslock" => {
                 let manager = rslock::LockManager::new(vec![request.url.as_str()]);
                 Ok(Self::Rslock(manager))
+            }
+            #[cfg(feature = "rivals")]
+            "redissun" => {
+                let builder = redissun::Client::builder().url(&request.url);
+                Ok(Self::Redissun(builder.build().await?))
             }
             library => Err(format!("unsupported: library {library:?}").into()),
         }

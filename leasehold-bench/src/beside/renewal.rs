@@ -26,7 +26,7 @@ pub(super) async fn measure(
     };
     let results = interleave(bench.run.rounds.min(MAX_ROUNDS), &mut variants, turn).await?;
 
-    let caption = "1,000 locks held with a 6 s TTL, for the libraries that renew automatically.";
+    let caption = "1,000 locks held with a 6 s TTL.";
     let columns = [
         "Client CPU (ms/s)",
         "Server CPU (ms/s)",
