@@ -59,11 +59,7 @@ struct Cli {
 enum What {
     /// Run renewals, contention, throughput, allocations, permits and values.
     #[cfg(feature = "rivals")]
-    Targets {
-        /// Replace the "Fairness and throughput" section of this Markdown file with the results.
-        #[arg(long)]
-        page: Option<PathBuf>,
-    },
+    Targets,
     /// Measure fairness between four clients that contend for one lock.
     Contention {
         /// Measure only the table rows that contain this text, such as "mutex".
@@ -89,13 +85,17 @@ enum What {
     /// Measure the throughput, the round trips and the pause of the failover grace.
     #[cfg(feature = "rivals")]
     Grace {
-        /// Replace the "Failover grace" section of this Markdown file with the results.
+        /// Replace the "The cost of protection" section of this Markdown file with the results.
         #[arg(long)]
         page: Option<PathBuf>,
     },
     /// Measure locks on a link with a round trip of 2 ms, also with the protection against failovers.
     #[cfg(feature = "rivals")]
-    Network,
+    Network {
+        /// Replace the "On a network" section of this Markdown file with the results.
+        #[arg(long)]
+        page: Option<PathBuf>,
+    },
     /// Count the heap allocations per op. Needs Valgrind.
     #[cfg(feature = "rivals")]
     Allocations,
@@ -107,9 +107,6 @@ enum What {
     Scaling {
         /// Measure only the table rows that contain this text, such as "readers, local".
         filter: Option<String>,
-        /// Replace the "Scaling" section of this Markdown file with the results.
-        #[arg(long, conflicts_with = "filter")]
-        page: Option<PathBuf>,
     },
     /// Measure the cost of a large reply where the client expects a number.
     Replies,
@@ -117,19 +114,12 @@ enum What {
     Renewals,
     /// Compare `leasehold ls` with `redis-cli --scan`, and `leasehold run` with flock.
     Command {
-        /// Replace the "Command line" section of this Markdown file with the results.
-        #[arg(long)]
-        page: Option<PathBuf>,
         /// The `leasehold` binary to measure.
         #[arg(long, default_value = "target/dist/leasehold")]
         cli: PathBuf,
     },
     /// Run waiters, stores, hand-over, queue, readers and idle.
-    All {
-        /// Replace the "Single server" section of this Markdown file with the results.
-        #[arg(long)]
-        page: Option<PathBuf>,
-    },
+    All,
     /// Compare Leasehold with Java, Go, Python, Node.js and Rust lock libraries.
     Beside {
         /// Replace the "Other libraries" section of this Markdown file with the results, and write
@@ -142,7 +132,7 @@ enum What {
     },
     /// Measure what each library does when a holder is killed, and when the server loses its data.
     Crash {
-        /// Replace the "Crash recovery" section of this Markdown file with the results.
+        /// Replace the "Crashes" section of this Markdown file with the results.
         #[arg(long)]
         page: Option<PathBuf>,
         /// Directory of the drivers built by `./check interop`.
@@ -178,11 +168,7 @@ enum What {
     Readers,
     /// Measure recovery after a failover, and Redis Cluster throughput.
     #[cfg(feature = "masters")]
-    Masters {
-        /// Replace the "Sentinel and Cluster" section of this Markdown file with the results.
-        #[arg(long)]
-        page: Option<PathBuf>,
-    },
+    Masters,
     /// Measure for how long a failover or the loss of a replica pauses new locks.
     #[cfg(feature = "masters")]
     Failovers {
@@ -192,11 +178,7 @@ enum What {
     },
     /// Measure the latency of RedLock, and its contended rate while a server fails.
     #[cfg(feature = "masters")]
-    Majority {
-        /// Replace the "RedLock" section of this Markdown file with the results.
-        #[arg(long)]
-        page: Option<PathBuf>,
-    },
+    Majority,
     /// Child process of `readers`.
     #[command(hide = true)]
     Read {
@@ -262,21 +244,14 @@ async fn measure(
 ) -> Result<(), BoxError> {
     let (page, section) = match &what {
         #[cfg(feature = "rivals")]
-        What::Targets { page } => (page, "Fairness and throughput"),
-        What::Scaling { page, .. } => (page, "Scaling"),
-        #[cfg(feature = "rivals")]
         What::Counts { page, .. } => (page, "Instruction counts"),
         #[cfg(feature = "rivals")]
-        What::Grace { page } => (page, "Failover grace"),
-        What::Command { page, .. } => (page, "Command line"),
+        What::Grace { page } => (page, "The cost of protection"),
+        #[cfg(feature = "rivals")]
+        What::Network { page } => (page, "On a network"),
         What::Build { page } => (page, "Building"),
-        What::All { page } => (page, "Single server"),
         What::Beside { page, .. } => (page, "Other libraries"),
-        What::Crash { page, .. } => (page, "Crash recovery"),
-        #[cfg(feature = "masters")]
-        What::Masters { page } => (page, "Sentinel and Cluster"),
-        #[cfg(feature = "masters")]
-        What::Majority { page } => (page, "RedLock"),
+        What::Crash { page, .. } => (page, "Crashes"),
         #[cfg(feature = "masters")]
         What::Failovers { page } => (page, "Failovers"),
         _ => (&None, ""),
@@ -301,7 +276,7 @@ async fn measure(
 async fn run_scenarios(what: &What, run: &Run, report: &mut Report) -> Result<(), BoxError> {
     match what {
         #[cfg(feature = "rivals")]
-        What::Targets { .. } => targets::measure(run, report).await,
+        What::Targets => targets::measure(run, report).await,
         What::Contention { filter } => {
             targets::contention::measure(run, report, filter.as_deref().unwrap_or("")).await
         }
@@ -317,17 +292,17 @@ async fn run_scenarios(what: &What, run: &Run, report: &mut Report) -> Result<()
         #[cfg(feature = "rivals")]
         What::Grace { .. } => targets::grace::measure(run, report).await,
         #[cfg(feature = "rivals")]
-        What::Network => targets::network::measure(run, report).await,
+        What::Network { .. } => targets::network::measure(run, report).await,
         What::HotLock => targets::hot_lock::measure(run, report).await,
         What::Values => targets::values::measure(run, report).await,
         What::Permits => targets::permits::measure(run, report).await,
-        What::Scaling { filter, .. } => {
+        What::Scaling { filter } => {
             targets::scaling::measure(run, report, filter.as_deref().unwrap_or("")).await
         }
         What::Replies => targets::scaling::replies::measure(run, report).await,
         What::Renewals => targets::renewals::measure(run, report).await,
-        What::Command { cli, .. } => targets::command::measure(run, report, cli).await,
-        What::All { .. } => {
+        What::Command { cli } => targets::command::measure(run, report, cli).await,
+        What::All => {
             // Must run first: reusing memory freed by other scenarios would hide the growth in RSS.
             waiters::measure(run, report).await?;
             report.move_to_end();
@@ -354,9 +329,9 @@ async fn run_scenarios(what: &What, run: &Run, report: &mut Report) -> Result<()
         What::Beside { drivers, .. } => beside::measure(run, report, drivers).await,
         What::Crash { drivers, .. } => beside::crash::measure(run, report, drivers).await,
         #[cfg(feature = "masters")]
-        What::Masters { .. } => masters::measure(run, report).await,
+        What::Masters => masters::measure(run, report).await,
         #[cfg(feature = "masters")]
-        What::Majority { .. } => majority::measure(run, report).await,
+        What::Majority => majority::measure(run, report).await,
         #[cfg(feature = "masters")]
         What::Failovers { .. } => failovers::measure(run, report).await,
         #[cfg(feature = "rivals")]

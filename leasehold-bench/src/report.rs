@@ -119,11 +119,9 @@ impl Report {
         );
     }
 
-    /// Keeps the tables that `add` adds off the page.
-    pub(crate) fn terminal_only(&mut self, add: impl FnOnce(&mut Self)) {
-        let start = self.tables.len();
-        add(self);
-        self.terminal_tables += &self.tables.split_off(start);
+    /// Keeps the tables added so far off the page. The terminal shows them after the others.
+    pub(crate) fn keep_off_page(&mut self) {
+        self.terminal_tables += &std::mem::take(&mut self.tables);
     }
 
     /// Prints the targets and the measurements.
@@ -146,8 +144,7 @@ impl Report {
     }
 
     fn for_page(&self) -> String {
-        let tables = format!("{}{}", self.tables, self.last_tables);
-        format!("{}\n{}", tables.trim_start(), self.environment)
+        format!("{}\n{}", self.tables.trim_start(), self.environment)
     }
 
     fn for_terminal(&self) -> String {

@@ -26,6 +26,9 @@ const TASKS: usize = 64;
 /// Also measures a loss of data. `folder` contains the non-Rust drivers.
 pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Result<(), BoxError> {
     let dir = tempfile::tempdir_in(TMPFS)?;
+    throughput(run, report, dir.path()).await?;
+    report.keep_off_page();
+
     let mut variants = vec![(&LIBRARIES[LEASEHOLD], Some(dir.path()))];
     let libraries = LIBRARIES.iter().filter(|library| library.is_built());
     variants.extend(libraries.map(|library| (library, None)));
@@ -52,8 +55,7 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Re
         Target::AtMost(1.0),
         &seconds,
     );
-    data_loss::measure(report, folder).await?;
-    throughput(run, report, dir.path()).await
+    data_loss::measure(report, folder).await
 }
 
 /// Returns the seconds for each variant. They run at the same time, because they mostly wait.

@@ -25,12 +25,14 @@ use peer::{Bench, Load, Peer};
 
 pub(crate) use ours::drive;
 
-/// The number of threads or tasks in the concurrent scenario.
+/// The threads or tasks whose requests fit into one of Leasehold's batches.
+const FEW: u32 = 16;
+/// The threads or tasks of the largest workload.
 const MANY: u32 = 64;
 
 /// Runs the same workloads on every library. `folder` contains the non-Rust drivers.
 pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Result<(), BoxError> {
-    let alone = one_worker(run, report, folder).await?;
+    let [alone, few] = few_workers(run, report, folder).await?;
 
     let bench = Bench::new(run, folder);
     let mut peers = start_peers(&bench).await?;
@@ -39,8 +41,7 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Re
 
     let turn = async |peer: &mut Peer| peer.turn(&bench, Peer::hand_over).await;
     let hand_overs = run.interleave(&mut peers, turn).await?;
-    let caption = "As in [Hand-off](#hand-off), but the lock is held for 20–220 ms and the holder\n\
-                   does not reacquire it until the waiter has succeeded.";
+    let caption = "The time from the start of a release until `lock` returns in another process.";
     // There are too few samples for a p99.
     let columns = ["p50 (µs)", "Samples"];
     report.table("Hand-off after a long wait", caption, "Library", &columns);
@@ -50,11 +51,14 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, folder: &Path) -> Re
     }
 
     let contended = contention::measure(&bench, &mut peers, Kind::Mutex, report).await?;
-    add_chart(report, &peers, [&alone, &many], &hand_overs, &contended);
-
     for kind in [Kind::Fair, Kind::Read] {
         contention::measure(&bench, &mut peers[..=REDISSON], kind, report).await?;
     }
+
+    report.keep_off_page();
+    add_chart(report, &peers, [&alone, &many], &hand_overs, &contended);
+    add_throughput(report, &peers, [&alone, &few, &many]);
+    add_waiting(report, &peers, &hand_overs, &contended);
     renewal::measure(&bench, &mut peers, report).await?;
     add_retries(report, &peers);
     Ok(())
@@ -75,13 +79,13 @@ pub(crate) async fn measure_targets(
     Ok(())
 }
 
-/// Measures one worker on a fixed core, because its rate depends more on whether it shares the
-/// server's core than on the library.
-async fn one_worker(
+/// Measures one and [`FEW`] workers on a fixed core, because their rate depends more on whether
+/// they share the server's core than on the library.
+async fn few_workers(
     run: &Run,
     report: &mut Report,
     folder: &Path,
-) -> Result<Vec<Vec<Load>>, BoxError> {
+) -> Result<[Vec<Vec<Load>>; 2], BoxError> {
     cores::separate(async |server| {
         // The drivers start on their core, so that each runtime sizes its thread pools for it.
         let bench = Bench {
@@ -91,10 +95,11 @@ async fn one_worker(
             folder,
         };
         let mut peers = start_peers(&bench).await?;
-        let caption = "One thread or spawned task. The client and the server have one core each.";
+        let caption = "Each thread or spawned task has its own lock. The client and the server have one core each.";
         let alone = loads(&bench, &mut peers, 1, report, "One worker", caption).await?;
+        let few = loads(&bench, &mut peers, FEW, report, "16 workers", caption).await?;
         add_retries(report, &peers);
-        Ok(alone)
+        Ok([alone, few])
     })
     .await
 }
@@ -159,6 +164,40 @@ async fn loads(
     add_retries(report, &peers.split_off(libraries));
     results.truncate(libraries);
     Ok(results)
+}
+
+/// Adds the page's table of the workloads with one, [`FEW`] and [`MANY`] workers.
+fn add_throughput(report: &mut Report, peers: &[Peer], workloads: [&[Vec<Load>]; 3]) {
+    let caption = "Ops per second of threads or tasks that share one client. Each has its own lock.\n\
+                   The client and the server have one core each, but share both cores for 64 workers.";
+    let columns = ["1 worker", "16 workers", "64 workers"];
+    report.table("Throughput", caption, "Library", &columns);
+    for (index, peer) in peers.iter().enumerate() {
+        let cell =
+            |loads: &[Vec<Load>]| spread_cell(&column(&loads[index], |load| 1e6 / load.time));
+        report.row(&peer.library.title(), &workloads.map(cell));
+    }
+}
+
+/// Adds the page's table of hand-off latency and of the contended mutex.
+fn add_waiting(
+    report: &mut Report,
+    peers: &[Peer],
+    hand_offs: &[Vec<Vec<f64>>],
+    contended: &[Vec<Contention>],
+) {
+    let caption = "A hand-off lasts from the start of a release until `lock` returns in another process.\n\
+                   Under contention, three processes with four workers each acquire and release one lock.\n\
+                   The smallest share is that of the process with the fewest holds, relative to an equal share.";
+    let columns = ["Hand-off, p50 (µs)", "Contended ops/s", "Smallest share"];
+    report.table("Waiting for a lock", caption, "Library", &columns);
+    for (index, peer) in peers.iter().enumerate() {
+        let [p50, ..] = pooled_cells(&hand_offs[index]);
+        let rates = column(&contended[index], |round| round.ops_per_second);
+        let shares = column(&contended[index], |round| round.smallest_share);
+        let cells = [p50, spread_cell(&rates), spread_cell(&shares)];
+        report.row(&peer.library.title(), &cells);
+    }
 }
 
 /// Adds a chart of the medians. `loads` has the results for one worker and for [`MANY`].

@@ -97,16 +97,9 @@ pub(crate) async fn measure(
         rows.push((workload, count(workload, keep).await?));
     }
 
-    let caption = "Counted per op by Callgrind, in user space. The client has one worker thread,\n\
-                   and the atomic operations are the client's. Each task has its own lock name.\n\
-                   A relay makes every batch full, which is the best case for merged scripts.\n\
-                   From the row \"no roster\" on, the URL has `failover_grace=off`. A thread uses the blocking API.";
-    let columns = Metric::ALL.map(Metric::name);
-    report.table("Instructions per op", caption, "Lock", &columns);
-    for (workload, counts) in &rows {
-        let cells = Metric::ALL.map(|metric| figure(metric.of(counts)));
-        report.row(&workload.label(), &cells);
-    }
+    add_table(report, "Further rows", &rows, false);
+    report.keep_off_page();
+    add_table(report, "Instructions per op", &rows, true);
     let row = |wanted| rows.iter().find(|(workload, _)| *workload == wanted);
     for (workload, metric, bound) in TARGETS {
         if let (Some((_, ours)), Some((_, rslock))) = (row(workload), row(baseline(workload))) {
@@ -125,6 +118,23 @@ pub(crate) async fn measure(
         }
     }
     Ok(())
+}
+
+/// Adds a table of the rows that the page has, or of the others.
+fn add_table(report: &mut Report, title: &str, rows: &[(Workload, Counts)], is_published: bool) {
+    let mut rows = Vec::from_iter(rows);
+    rows.retain(|(workload, _)| workload.lock.is_published() == is_published);
+    if rows.is_empty() {
+        return;
+    }
+    let caption = "Counted by Callgrind, in user space. The atomic operations are the client's.\n\
+                   A relay makes every batch full, which is the best case for merged scripts.\n\
+                   From the row \"no roster\" on, the URL has `failover_grace=off`.";
+    report.table(title, caption, "Lock", &Metric::ALL.map(Metric::name));
+    for (workload, counts) in rows {
+        let cells = Metric::ALL.map(|metric| figure(metric.of(counts)));
+        report.row(&workload.label(), &cells);
+    }
 }
 
 /// Returns the workloads that match `filter`, and the baselines of their targets.

@@ -78,6 +78,17 @@ impl Lock {
         }
     }
 
+    /// Returns `true` if the page has the lock's rows.
+    pub(super) fn is_published(self) -> bool {
+        match self {
+            Self::Hash | Self::FencedHash | Self::Cluster | Self::Rslock | Self::Redissun => true,
+            Self::Async(_) | Self::ContendedFair | Self::Majority => true,
+            Self::Plain | Self::FencedPlain | Self::Dropped => false,
+            Self::MinimalHash | Self::MinimalPlain => false,
+            Self::Blocking(_) | Self::BlockingMajority => false,
+        }
+    }
+
     pub(super) fn is_majority(self) -> bool {
         matches!(self, Self::Majority | Self::BlockingMajority)
     }

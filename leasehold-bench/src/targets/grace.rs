@@ -57,7 +57,20 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
     report.row(&label, &[spread_cell(&trips)]);
     report.row("`lock` after `FLUSHALL`, in ms", &[spread_cell(&pauses)]);
     report.target(&label, Target::AtMost(2.2), &trips);
-    super::three_nodes::measure(run, report).await
+    super::three_nodes::measure(run, report).await?;
+
+    report.keep_off_page();
+    let columns = [
+        "ops/s (min–max)",
+        "Client CPU (µs/op)",
+        "Server CPU (µs/op)",
+        "ops/s relative to `off`",
+    ];
+    let title = "Throughput by `failover_grace`";
+    report.table(title, SEPARATE_CORES, "Setting", &columns);
+    one.add_short_rows(report);
+    many.add_short_rows(report);
+    Ok(())
 }
 
 async fn compare(run: &Run, server: &Server, tasks: usize) -> Result<Comparison, BoxError> {

@@ -19,7 +19,7 @@ const ROUND_TRIP: Duration = Duration::from_millis(2);
 /// Against this round trip, the time in the servers is too short to count.
 const LONG_ROUND_TRIP: Duration = Duration::from_millis(100);
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 enum Setup {
     Default,
     Off,
@@ -118,16 +118,18 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
     }
     wait_for_two_replicas(&master).await?;
 
-    let caption = format!(
-        "The clients and the two replicas each have a round trip of {} ms to the master. A protected client has \
-         `replicas(1)` and the failover grace. Each task has its own lock, except in the last rows, where each client \
-         has four tasks.",
+    let setting = format!(
+        "The clients and two replicas each have a round trip of {} ms to the master.\n\
+         Each task has its own lock, except in the last workload, where each client has four tasks.",
         figure(link.round_trip().await?)
     );
+    let caption =
+        format!("{setting}\nA protected client has `replicas(1)` and the failover grace.");
     let columns = ["ops/s (min–max)", "p50 (ms)", "p99 (ms)", "Scripts per op"];
     report.table("Throughput with latency", &caption, "Workload", &columns);
+    let mut rows = vec![];
     for workload in &WORKLOADS {
-        compare(run, report, &master, link.url(), workload).await?;
+        rows.push(compare(run, report, &master, link.url(), workload).await?);
     }
 
     let distant = Proxy::start(&master, LONG_ROUND_TRIP)?;
@@ -142,16 +144,30 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
             &[format!("{:.0}", round_trips(&lock[0]).await?)],
         );
     }
+
+    report.keep_off_page();
+    let columns = [
+        "Leasehold",
+        "With the grace and `replicas=1`",
+        "rslock",
+        "redissun",
+    ];
+    report.table("Ops per second", &setting, "Workload", &columns);
+    for (workload, cells) in WORKLOADS.iter().zip(rows) {
+        report.row(workload.label, &cells);
+    }
     Ok(())
 }
 
+/// Adds a row for each setup, and returns the throughput of all but `off`, which the page has
+/// from `grace`.
 async fn compare(
     run: &Run,
     report: &mut Report,
     master: &Server,
     url: &str,
     workload: &Workload,
-) -> Result<(), BoxError> {
+) -> Result<Vec<String>, BoxError> {
     let mut variants = vec![];
     for setup in Setup::ALL {
         let (shared, mut tasks) = (run.unique_name(), vec![]);
@@ -177,6 +193,7 @@ async fn compare(
         ))
     };
     let results = run.interleave(&mut variants, sample).await?;
+    let mut published = vec![];
     for (setup, rounds) in Setup::ALL.into_iter().zip(results) {
         let millis = |percentile: fn(&Timing) -> Option<f64>| {
             let micros = rounds.iter().filter_map(|(timing, _)| percentile(timing));
@@ -189,8 +206,11 @@ async fn compare(
             median_cell(rounds.iter().map(|&(_, scripts)| scripts)),
         ];
         report.row(&format!("{}, {}", workload.label, setup.label()), &cells);
+        if setup != Setup::Off {
+            published.push(cells[0].clone());
+        }
     }
-    Ok(())
+    Ok(published)
 }
 
 /// Returns the number of scripts that the server has run.

@@ -5,7 +5,9 @@ use rslock::LockManager;
 
 use crate::contender::{Contender, label_with_tasks, run_tasks};
 use crate::cores;
-use crate::figures::{RELATIVE_THROUGHPUT, Timing, column, median_cell, ratio_cell, ratios};
+use crate::figures::{
+    RELATIVE_THROUGHPUT, Timing, column, median_cell, ratio_cell, ratios, spread_cell,
+};
 use crate::minimal::Minimal;
 use crate::report::Report;
 use crate::run::{BoxError, Run};
@@ -85,6 +87,20 @@ impl Comparison {
         ratios(&throughput(index), &throughput(0))
     }
 
+    /// Adds a row for each variant: its throughput, its CPU times and its relative throughput.
+    pub(super) fn add_short_rows(&self, report: &mut Report) {
+        let (_, baseline) = &self.0[0];
+        for (label, rounds) in &self.0 {
+            let cells = [
+                spread_cell(&column(rounds, Sample::throughput)),
+                median_cell(rounds.iter().map(Sample::client_cpu)),
+                median_cell(rounds.iter().map(|round| round.server_cpu)),
+                ratio_cell(rounds, baseline, Sample::throughput),
+            ];
+            report.row(label, &cells);
+        }
+    }
+
     pub(super) fn add_table(&self, report: &mut Report, title: &str, caption: &str) {
         let more = [
             "Server CPU (µs/op)",
@@ -116,11 +132,8 @@ pub(crate) async fn measure(run: &Run, report: &mut Report) -> Result<(), BoxErr
     separate.add_table(report, "Throughput on separate cores", SEPARATE_CORES);
     few.add_table(report, "Throughput of few tasks", SEPARATE_CORES);
     redlock.add_table(report, "RedLock throughput", SHARED_CORES);
-    // The page has these two comparisons from `beside`.
-    report.terminal_only(|report| {
-        shared.add_table(report, "Throughput on shared cores", SHARED_CORES);
-        one.add_table(report, "Throughput of one task", SEPARATE_CORES);
-    });
+    shared.add_table(report, "Throughput on shared cores", SHARED_CORES);
+    one.add_table(report, "Throughput of one task", SEPARATE_CORES);
     Ok(())
 }
 

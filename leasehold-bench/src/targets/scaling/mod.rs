@@ -91,7 +91,7 @@ pub(crate) async fn measure(run: &Run, report: &mut Report, filter: &str) -> Res
         }
     }
 
-    report.terminal_only(|report| add_table(report, &cases));
+    add_table(report, &cases);
     let median = |case: &&Case| Spread::of(&case.ratios()).map_or(f64::INFINITY, |all| all.median);
     let linear = cases.iter().filter(|case| !case.is_known_limit());
     if let Some(worst) = linear.max_by(|a, b| median(a).total_cmp(&median(b))) {
@@ -122,7 +122,7 @@ fn add_table(report: &mut Report, cases: &[Case]) {
         report.row(&row[0].name, &cells);
     }
     if cases.iter().any(Case::is_known_limit) {
-        report.note("The fair queue on the local store is a [known limit](#limits).");
+        report.note("The fair queue on the local store is a known limit.");
     }
     for case in cases {
         if let Some(error) = &case.error {
