@@ -1,4 +1,11 @@
 //! How the costs of one client grow with the number of masters in a cluster.
+//!
+//! This scenario needs Redis 7.0 or later, or Valkey. It counts, so it needs no optimized build,
+//! and ignores `--rounds` and `--seconds`. Each node announces the port of a proxy, which counts
+//! the bytes and adds the delay. The URL has one seed.
+//!
+//! The first lock uses `replicas(1)` and the grace, with one replica for each master. Its time is
+//! divided by the round trip, and rounded down.
 
 use std::net::Ipv4Addr;
 use std::process::Command;

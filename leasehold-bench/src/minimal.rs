@@ -1,6 +1,11 @@
 //! A minimal client, which shows how fast Leasehold's kinds of commands can be sent.
 //!
 //! It has no timeouts, waiting, renewal or recovery: any reply but a success ends the connection.
+//!
+//! One task owns the socket and writes batches. In the hash format, one script makes a batch's
+//! acquires, and a release is `HDEL` and `PUBLISH`. In the plain format, an acquire is `SET NX PX`,
+//! and one script makes a batch's releases. It accepts only a TCP `--url` with no password or
+//! database.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

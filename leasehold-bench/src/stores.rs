@@ -1,4 +1,7 @@
 //! Uncontended throughput and latency on each store.
+//!
+//! On the in-memory store, a task can complete many ops before it yields. Its concurrent
+//! percentiles therefore understate the time that tasks wait for a worker thread.
 
 use crate::contender::{Contender, run_tasks};
 use crate::figures::Timing;

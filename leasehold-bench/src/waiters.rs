@@ -1,4 +1,6 @@
 //! The cost of many tasks of one client waiting for one lock.
+//!
+//! Memory is the growth in resident set size, including the tasks themselves.
 
 use std::future::poll_fn;
 use std::pin::pin;

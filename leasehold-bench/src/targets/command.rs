@@ -1,4 +1,10 @@
 //! The `leasehold` command: `ls` on a large database, and the cost of `run`.
+//!
+//! This scenario needs `redis-cli` and `flock` on `PATH`. `redis-cli --scan` runs with its
+//! defaults, so it requests ten keys at a time. Peak RSS is `VmHWM`, read after each 64 KiB of
+//! output.
+//!
+//! A round alternates the runs of `run` and `flock`, and its ratio is that of their medians.
 
 use std::ffi::OsStr;
 use std::io::Read;

@@ -1,4 +1,8 @@
 //! Fairness between clients that contend for one lock over a network.
+//!
+//! Round trips per hold is the elapsed time per hold, divided by the measured `PING` round trip of
+//! a nearby client. A hold of the distant client counts about twice, so both mutexes also run with
+//! equal delays.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,12 @@
 //! A hot lock: many clients each make occasional calls, which together keep one lock busy.
+//!
+//! The load is open-loop: a call starts whether or not earlier calls have ended. All locks get the
+//! same arrivals in a round, at the rate at which uncontended calls of a `Mutex` would keep the
+//! lock 85% busy. The waiting time is the time in which at least one call waits. A wait lasts until
+//! the call has the lock, so it includes one round trip.
+//!
+//! Other load on the machine lengthens the calls, and can overload the lock. Discard a run in which
+//! the lock is much more than 85% busy.
 
 use std::time::Duration;
 

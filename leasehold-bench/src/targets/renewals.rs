@@ -1,4 +1,7 @@
 //! The reliability and cost of renewing many leases from one client.
+//!
+//! A hold is lost if its release reports so. Memory is the growth in resident set size, including
+//! the guards.
 
 use std::time::Duration;
 

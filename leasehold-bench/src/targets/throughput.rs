@@ -1,4 +1,11 @@
 //! Uncontended throughput and CPU time, compared with rslock, redissun and a minimal client.
+//!
+//! The tasks share one client. Each has its own lock name, and creates its `Mutex` handle in every
+//! op. Separate cores hide the cost of several worker threads, so 64 tasks also run on shared
+//! cores. Ratios vary with the processor, so only `counts` has targets for them.
+//!
+//! `RedLock` uses the plain format, and each task reuses its handle. It shares five servers with
+//! rslock, which sync every write to tmpfs.
 
 use leasehold::{Client, RedLock, Wire};
 use rslock::LockManager;

@@ -1,4 +1,10 @@
 //! The growth of CPU time when a workload becomes ten times as large.
+//!
+//! Each workload runs at two sizes on each store, with a new client each time. The result is the
+//! CPU time of the client plus that of the server. The target applies to the case with the largest
+//! ratio, except a fair queue on the local store, which is a known limit.
+//!
+//! The local store needs one file descriptor per hold, so the hard limit should be at least 2,048.
 
 mod multi_lock;
 pub(crate) mod replies;

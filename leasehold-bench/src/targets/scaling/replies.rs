@@ -1,4 +1,7 @@
 //! The cost of a large reply where the client expects a number.
+//!
+//! A ratio can exceed 10 because glibc reuses the memory of a smaller reply, but maps new pages for
+//! each larger one. With `MALLOC_MMAP_THRESHOLD_=131072`, it maps them for both.
 
 use leasehold::{Client, Error};
 
