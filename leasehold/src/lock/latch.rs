@@ -29,8 +29,8 @@ use crate::op::latch::{CHANGED, CountDown};
 /// # Initialization and reuse
 ///
 /// A latch is open whenever its key does not exist: before it is set, after it reaches zero, and
-/// after it is deleted. Set the count before any task starts waiting. If the store loses the latch, a
-/// [`wait`](Self::wait) in progress fails.
+/// after it is deleted. Set the count before any task starts waiting. If a restart, a flush or a failover
+/// loses the latch, a [`wait`](Self::wait) in progress fails. An `allkeys-*` eviction policy can delete the latch, which opens it.
 ///
 /// Use a new name for each countdown. Waiters only check the current count, so if the latch is set
 /// again before a waiter sees it open, that waiter also waits for the new countdown.
