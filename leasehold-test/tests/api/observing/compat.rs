@@ -7,7 +7,7 @@ use leasehold_test::{Backend, Kind, isolated_async};
 use super::{Capture, trigger_all_telemetry};
 
 /// Name, type, and `label=value` pairs.
-const RELEASED: [(&str, &str, &str); 21] = [
+const RELEASED: [(&str, &str, &str); 22] = [
     (
         "leasehold_wait_seconds",
         "histogram",
@@ -71,6 +71,7 @@ const RELEASED: [(&str, &str, &str); 21] = [
         "store=redis lock=j",
     ),
     ("leasehold_recovered_total", "counter", "store=redis"),
+    ("leasehold_restored_total", "counter", "store=redis"),
     ("leasehold_failover_grace", "gauge", ""),
     ("leasehold_longest_wait_seconds", "gauge", "store=redis"),
     ("leasehold_oldest_hold_seconds", "gauge", "store=redis"),

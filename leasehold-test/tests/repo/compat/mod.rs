@@ -2,6 +2,7 @@
 
 mod auto_traits;
 mod custody_keys;
+mod durable_copy;
 mod era_marker;
 mod escaped_names;
 mod finding_codes;

@@ -40,6 +40,7 @@ const RELEASED: &[&[&str]] = &[
         "redis://h?use_ssl=yes",
         "redis://h?use_tls=on",
     ],
+    &["redis://h?failover_grace=off"],
     &["rediss://h#insecure"],
     &["rediss://:p@h:6380", "h:6380,password=p,ssl=True"],
     &["rediss://h?ssl_ca_certs=/ca.pem"],
