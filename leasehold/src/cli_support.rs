@@ -9,6 +9,7 @@ use crate::engine;
 use crate::error::{Error, Result};
 use crate::lock::{ActiveRun, Job, JobOutcome, MutexGuard};
 pub use crate::model::grace::PauseReading;
+pub use crate::model::loss_watch::LossWatch;
 use crate::model::{ClientId, HoldId, LockKind, Ttl};
 
 /// Makes one attempt to release the hold of a dead process, which expires within `ttl`. Returns

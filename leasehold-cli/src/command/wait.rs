@@ -27,7 +27,7 @@ pub(super) async fn wait(
     wait_limit: WaitLimit,
 ) -> Result<Exit, CommandError> {
     let (mut semaphore, mut holders) = (task.semaphore, None);
-    let mut grace = GraceWait::default();
+    let mut grace = GraceWait::start();
     let is_free = async |deadline: Option<Instant>| {
         let status = poll(client, &task.lock, deadline).await?;
         holders = status.as_ref().and_then(view::holders);

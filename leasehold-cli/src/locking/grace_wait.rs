@@ -1,6 +1,6 @@
 //! Follows the failover grace for `wait`, because a new master may have forgotten the lock.
 
-use leasehold::cli_support::{PauseReading, read_pause};
+use leasehold::cli_support::{LossWatch, PauseReading, read_pause};
 use leasehold::{Client, Error};
 use tokio::time::Instant;
 
@@ -8,25 +8,32 @@ use super::grace_warning::{connect_watcher, warn_of_failure};
 use crate::config::StoreConfig;
 use crate::warnings;
 
-#[derive(Default)]
 pub(crate) struct GraceWait {
     /// The grace that the latest poll has found.
     pub(crate) running: Option<PauseReading>,
     /// A client with the setting, which reports a grace and starts it.
     watcher: Option<Client>,
-    /// The latest reading, once a poll has found the lock held.
-    held_in: Option<PauseReading>,
-    /// Until then, the holder may restore a lock that appears free.
-    doubted_until: Option<Instant>,
+    losses: LossWatch,
+    started: Instant,
 }
 
 impl GraceWait {
+    pub(crate) fn start() -> Self {
+        Self {
+            running: None,
+            watcher: None,
+            losses: LossWatch::default(),
+            started: Instant::now(),
+        }
+    }
+
     /// Records that a poll has found the lock `name` held.
     pub(crate) async fn on_held(&mut self, client: &Client, name: &str) {
-        self.doubted_until = None;
-        if self.held_in.is_none() {
-            // After an error, the next poll tries again.
-            self.held_in = read_pause(client, Some(name), None).await.ok();
+        // After an error, the next poll tries again.
+        if self.losses.needs_reading()
+            && let Ok(reading) = read_pause(client, Some(name), None).await
+        {
+            self.losses.on_held(reading);
         }
     }
 
@@ -46,14 +53,14 @@ impl GraceWait {
             Err(error) if error.is_retryable() => read().await,
             result => result,
         };
+        let is_needed = self.running.is_some() || self.losses.has_seen_held();
+        let mut doubt = None;
         let pause = match result {
             Ok(pause) => {
-                self.compare(pause);
+                doubt = self.losses.on_free(pause, self.started.elapsed());
                 Some(pause).filter(|pause| !pause.remaining.is_zero())
             }
-            Err(error) if error.is_retryable() && self.running.or(self.held_in).is_some() => {
-                return Err(error);
-            }
+            Err(error) if error.is_retryable() && is_needed => return Err(error),
             Err(error) => {
                 warn_of_failure(store, 0, &error);
                 None
@@ -73,17 +80,7 @@ impl GraceWait {
                  master; still waiting",
             ),
         }
-        let is_doubted = self.doubted_until.is_some();
-        self.doubted_until.take_if(|until| *until <= Instant::now());
-        Ok(self.running.is_none() && !is_doubted)
-    }
-
-    fn compare(&mut self, pause: PauseReading) {
-        if let Some(earlier) = &mut self.held_in
-            && let Some(delay) = pause.doubt_since(std::mem::replace(earlier, pause))
-        {
-            self.doubted_until = Some(Instant::now() + delay);
-        }
+        Ok(self.running.is_none() && doubt.is_none())
     }
 
     async fn replace_watcher(&mut self, store: &StoreConfig) -> Result<(), Error> {

@@ -5,8 +5,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, Error, MutexGuard, OptionalExtension, cli_support};
-use leasehold_test::proxy::{Direction, Flow};
-use leasehold_test::{Cluster, Proxy, Server, assert_busy, eventually, within};
+use leasehold_test::{Cluster, Server, assert_busy, eventually, within};
 
 const EVICTING: [&str; 4] = ["--maxmemory", "1gb", "--maxmemory-policy", "volatile-ttl"];
 
@@ -266,40 +265,4 @@ async fn a_successor_keeps_an_era_closed_for_a_hold_that_it_has_not_adopted() {
         matches!(result, Err(Error::Unavailable { .. })),
         "{result:?}"
     );
-}
-
-#[tokio::test]
-async fn a_waiter_does_not_take_a_lock_that_a_restart_has_lost_for_a_released_one() {
-    for has_snapshot in [false, true] {
-        let mut server = Server::start_unused(&[]).await;
-        let link = Proxy::start(server.port()).await;
-        let holder = Client::connect(&link.url()).await.unwrap();
-        let _first = holder.mutex("lock:first").lock().await.unwrap();
-        if has_snapshot {
-            server.query::<()>(&["SAVE"]).await;
-        }
-        let guard = holder.mutex("lock:x").lock().await.unwrap();
-        let waiter = Client::connect(&server.url()).await.unwrap();
-        let mut wait = Box::pin(waiter.wait_until_free("lock:x", Duration::MAX));
-        let restart = async {
-            eventually("the waiter has subscribed", async || {
-                server.calls("subscribe").await + server.calls("ssubscribe").await > 0
-            })
-            .await;
-            link.set_flow(Direction::Requests, Flow::Stopped);
-            server.restart().await;
-            eventually("the waiter has read the roster", async || {
-                server.calls("hget").await > 0
-            })
-            .await;
-            link.set_flow(Direction::Requests, Flow::Immediate);
-            drop(holder.mutex("lock:other").lock().await.unwrap());
-        };
-        tokio::select! {
-            result = &mut wait => panic!("the lock is still held: {result:?}"),
-            () = restart => {}
-        }
-        guard.release().await.unwrap();
-        within("the end of the wait", wait).await.unwrap();
-    }
 }

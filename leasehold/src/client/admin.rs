@@ -269,8 +269,8 @@ impl Client {
     /// can miss a short gap between two holders. It reads the lock after each release notification,
     /// when the TTL ends, and every 2 s. A fair mutex with waiters notifies only them.
     ///
-    /// If the server loses a lock that the call has seen held, the call gives its holder the time to
-    /// [restore](crate::manual::failover) it.
+    /// If a restart, a flush or a failover loses a lock that the call has seen held, the call gives its holder
+    /// the time to [restore](crate::manual::failover) it.
     ///
     /// If the client's [default format](crate::ClientBuilder::wire) is plain, any string counts as
     /// held, even a number, and so does a semaphore that has no holder when the call begins. Other

@@ -29,7 +29,6 @@
 
 use std::time::Duration;
 
-use super::roster::FLOOR;
 use crate::error::{Error, Result};
 
 /// How long an old master may still count after its successor's era has started. It is part of the
@@ -73,8 +72,8 @@ pub struct PauseReading {
     pub has_started: bool,
     /// The master waits for holders to restore their locks, which can end early.
     pub is_restore: bool,
-    /// The server's time at the start of the roster's era, if that is open.
-    pub(crate) open_era: Option<u64>,
+    /// The server's time at the start of the roster's era, and whether that is open.
+    pub(crate) era: Option<(u64, bool)>,
 }
 
 impl PauseReading {
@@ -82,20 +81,8 @@ impl PauseReading {
         remaining: Duration::ZERO,
         has_started: true,
         is_restore: false,
-        open_era: None,
+        era: None,
     };
-
-    /// Returns when to read a lock again that has appeared free since an `earlier` reading, because its holder
-    /// may yet restore it. Returns `None` if the master has lost no data.
-    #[must_use]
-    pub fn doubt_since(self, earlier: Self) -> Option<Duration> {
-        if !self.remaining.is_zero() {
-            return Some(self.remaining.min(FLOOR));
-        }
-        // The pause begins only when the first holder arrives.
-        let delay = self.open_era.map_or(FLOOR, |_| Duration::ZERO);
-        (self.open_era != earlier.open_era).then_some(delay)
-    }
 }
 
 /// Rejects a `lease` above the `limit` of the named `setting`.

@@ -14,6 +14,7 @@ use crate::engine::wait::slow_poll::Observation;
 use crate::engine::wait::subscriptions::{Poller, Subscription, TTL_RESOLUTION};
 use crate::error::{Error, Result};
 use crate::model::grace::PauseReading;
+use crate::model::loss_watch::LossWatch;
 use crate::model::{LockKind, Name, Timestamp, Wire};
 use crate::op::{Inspected, Operation, any, plain};
 use crate::store::{Outcome, Purpose, RequestOptions, Store};
@@ -27,20 +28,21 @@ pub(crate) fn wait_until_free<'a>(
     Box::pin(async move {
         let shared = &engine.shared;
         let clock = shared.clock;
-        let deadline = clock.now().after(wait);
+        let started = clock.now();
+        let deadline = started.after(wait);
         let wait = pin!(async {
             let mut subscription = None;
             let mut wire = engine.default_wire;
-            let mut held_in: Option<PauseReading> = None;
+            let mut watch = LossWatch::default();
             loop {
                 let retry_until = deadline.max(clock.now().after(MIN_REQUEST_TIME));
                 let lock = inspect(shared, name, wire, retry_until).await?;
                 let Some(lock) = lock.filter(|lock| lock.holder_count > 0) else {
-                    let Some(earlier) = held_in else {
+                    if !watch.has_seen_held() {
                         return Ok(true);
-                    };
-                    let pause = *held_in.insert(read_pause(engine, name, retry_until).await?);
-                    let Some(delay) = pause.doubt_since(earlier) else {
+                    }
+                    let reading = read_pause(engine, name, deadline).await?;
+                    let Some(delay) = watch.on_free(reading, clock.now().since(started)) else {
                         return Ok(true);
                     };
                     if !clock.is_before(deadline) {
@@ -54,8 +56,8 @@ pub(crate) fn wait_until_free<'a>(
                 if !clock.is_before(deadline) {
                     return Ok(false);
                 }
-                if held_in.is_none() {
-                    held_in = Some(read_pause(engine, name, retry_until).await?);
+                if watch.needs_reading() {
+                    watch.on_held(read_pause(engine, name, deadline).await?);
                 }
                 if lock.kind == LockKind::Permits {
                     // Without holders, this semaphore will be a number.
@@ -78,12 +80,12 @@ pub(crate) fn wait_until_free<'a>(
     })
 }
 
-async fn read_pause(engine: &Engine, name: &Name, retry_until: Timestamp) -> Result<PauseReading> {
+async fn read_pause(engine: &Engine, name: &Name, wait_end: Timestamp) -> Result<PauseReading> {
     let (shared, prefix) = (&engine.shared, engine.prefix()?);
-    let Some(grace) = shared.store.grace() else {
+    let Some(grace) = shared.store.grace().filter(|it| it.has_roster(name)) else {
         return Ok(PauseReading::NONE);
     };
-    let deadline = retry_until.max(shared.clock.now().after(MIN_REQUEST_TIME));
+    let deadline = wait_end.max(shared.clock.now().after(shared.min_request_time));
     let attempt = || async {
         let deadline = deadline.min(shared.call_deadline());
         let pause = grace.read_pause(Some(name), prefix, None, deadline).await;

@@ -43,6 +43,11 @@ impl GraceStatus<'_> {
         self.rosters_of(name).iter().any(|it| it.is_checking())
     }
 
+    /// Returns `true` unless the client has turned the protection of the lock `name` off.
+    pub(crate) fn has_roster(self, name: &Name) -> bool {
+        !self.rosters_of(name).is_empty()
+    }
+
     /// Returns `true` if the lock `name` may be on either of two masters.
     pub(crate) fn is_migrating(self, name: &Name) -> bool {
         self.rosters_of(name).len() > 1
@@ -226,7 +231,7 @@ impl GraceStatus<'_> {
         let mut pauses = try_join_all(reads.collect()).await?;
         pauses.push(of_rosters);
         Ok(PauseReading {
-            open_era: of_rosters.open_era,
+            era: of_rosters.era,
             ..longest(pauses)
         })
     }

@@ -5,6 +5,7 @@ mod counts;
 mod eviction;
 mod jobs;
 mod kinds;
+mod observers;
 mod pauses;
 mod restoring;
 

@@ -12,7 +12,7 @@ use crate::store::redis::grace::marker::key_in_cluster;
 use crate::store::redis::io::lanes::Priority;
 use crate::store::redis::reply::string;
 use crate::store::redis::resp::{Commands, Value, cmd};
-use crate::store::redis::script::ScriptMode;
+use crate::store::redis::script::{ScriptMode, is_missing};
 use crate::store::redis::session::connection::Connection;
 
 /// How many beginnings of a name a force-unlock tries as the prefix of its holders.
@@ -41,10 +41,15 @@ pub(super) async fn cluster_nodes(connection: &Connection, deadline: Timestamp) 
 
 /// Returns the last reply, unless that is an error.
 async fn send(connection: &Connection, commands: &Commands, deadline: Timestamp) -> Result<Value> {
-    match connection
-        .send(commands, Priority::Urgent, deadline)
-        .await?
-    {
+    checked(
+        connection
+            .send(commands, Priority::Urgent, deadline)
+            .await?,
+    )
+}
+
+fn checked(reply: Value) -> Result<Value> {
+    match reply {
         Value::ServerError(rejection) => Err(error::classify(&rejection, "").error),
         reply => Ok(reply),
     }
@@ -55,6 +60,7 @@ async fn run(
     connection: &Connection,
     prefixes: &[&str],
     (action, argument): (&str, &str),
+    priority: Priority,
     deadline: Timestamp,
 ) -> Result<Value> {
     let scripts = connection.capabilities.scripts;
@@ -62,28 +68,39 @@ async fn run(
     if keys.is_empty() {
         return Ok(Value::Nil);
     }
-    let mut pipeline = Commands::default();
-    if scripts == ScriptMode::Hash {
-        pipeline.append(&ROSTER.source().load());
-    }
+    let mut calls = Commands::default();
     for key in &keys {
         let target = Target {
             key,
             scripts,
             has_info: true,
         };
-        pipeline.append(&target.call(action, argument));
+        calls.append(&target.call(action, argument));
     }
-    send(connection, &pipeline, deadline).await
+    let reply = connection.send(&calls, priority, deadline).await?;
+    if !is_missing(&reply) {
+        return checked(reply);
+    }
+    let mut pipeline = ROSTER.source().load();
+    pipeline.append(&calls);
+    checked(connection.send(&pipeline, priority, deadline).await?)
 }
 
-/// Returns the open era of the roster of `prefix`, or for how long it stays closed if no client returns. Writes nothing.
+/// Returns the era of the roster of `prefix`, and for how long it stays closed if no client returns. Writes nothing.
 pub(in crate::store::redis) async fn read_pause(
     connection: &Connection,
     prefix: &str,
     deadline: Timestamp,
 ) -> Result<PauseReading> {
-    let reading = match run(connection, &[prefix], ("peek", ""), deadline).await {
+    let reading = match run(
+        connection,
+        &[prefix],
+        ("peek", ""),
+        Priority::Normal,
+        deadline,
+    )
+    .await
+    {
         Err(error) if error.is_retryable() => return Err(error),
         // Clients do without the roster on a server that refuses it.
         Ok(Value::Nil) | Err(_) => return Ok(PauseReading::NONE),
@@ -94,7 +111,7 @@ pub(in crate::store::redis) async fn read_pause(
         remaining: reading.pause.unwrap_or_default(),
         has_started: true,
         is_restore: true,
-        open_era: reading.pause.is_none().then_some(start),
+        era: Some((start, reading.pause.is_none())),
     })
 }
 
@@ -114,7 +131,13 @@ pub(in crate::store::redis) async fn note_force_unlock(
     prefixes.sort_unstable();
     prefixes.dedup();
     let ids = Vec::from_iter(holds.iter().map(Unlocked::to_string)).join(" ");
-    let note = run(connection, &prefixes, ("note", &ids), deadline);
+    let note = run(
+        connection,
+        &prefixes,
+        ("note", &ids),
+        Priority::Urgent,
+        deadline,
+    );
     let _ = connection.promptly(note).await;
 }
 
