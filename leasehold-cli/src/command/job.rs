@@ -113,15 +113,16 @@ pub(super) async fn claim(client: &Client, name: &str) -> Option<Claim> {
     })
 }
 
+fn leaves_period_due(run: &JobRun) -> bool {
+    run.is_unstarted() || run.outcome == Some(RunOutcome::Interrupted)
+}
+
 fn claim_text(status: &JobStatus) -> String {
     let mut text = match status.claimed_until {
         None => "no claim".to_owned(),
         Some(end) => match end.duration_since(status.now) {
-            Ok(_) if claiming_run(status).is_some_and(JobRun::is_unstarted) => {
-                format!(
-                    "due until {}, because its run did not start",
-                    format_time(end)
-                )
+            Ok(_) if claiming_run(status).is_some_and(leaves_period_due) => {
+                format!("due until {}", format_time(end))
             }
             Ok(left) => format!(
                 "claimed until {} (in {})",
