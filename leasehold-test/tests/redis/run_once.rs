@@ -129,6 +129,7 @@ async fn a_claim_that_times_out_leaves_the_period_to_the_next_caller() {
     let job = client.job("x", CENTURY);
     let failed = job.try_run(async |_period, _lease| 1).await;
     assert!(matches!(failed, Err(Error::Timeout(_))), "{failed:?}");
+    assert!(fault.has_fired());
     fault.resume();
     eventually("the mutex is free", async || {
         !server.query::<bool>(&["EXISTS", "x"]).await

@@ -60,6 +60,14 @@ pub(super) async fn a_red_lock_within_itself_is_an_error(kind: Kind) {
     let rival = stores[0].client().await.mutex("m");
     let _first = rival.lock().await.unwrap();
     assert_deadlock(lock.with(async |_| lock.lock().await).await);
+    // This handle shares only one client with the enclosing call.
+    let others = [
+        stores[0].client().await,
+        stores[1].client().await,
+        clients[2].clone(),
+    ];
+    let inner = RedLock::new(&others, "m");
+    assert_deadlock(lock.with(async |_| inner.lock().await).await);
 }
 
 pub(super) async fn a_wait_that_can_end_is_no_error(kind: Kind) {
