@@ -126,7 +126,7 @@ enum What {
         /// a chart next to it, with the extension `.svg`.
         #[arg(long)]
         page: Option<PathBuf>,
-        /// Directory of the drivers built by `./check interop`.
+        /// Directory of the drivers built by `./check drivers`.
         #[arg(long, default_value = "target/interop")]
         drivers: PathBuf,
     },
@@ -135,14 +135,14 @@ enum What {
         /// Replace the "Crashes" section of this Markdown file with the results.
         #[arg(long)]
         page: Option<PathBuf>,
-        /// Directory of the drivers built by `./check interop`.
+        /// Directory of the drivers built by `./check drivers`.
         #[arg(long, default_value = "target/interop")]
         drivers: PathBuf,
     },
     /// Check only the targets for contended mutexes, readers and renewal CPU time.
     #[cfg(feature = "rivals")]
     Contended {
-        /// Directory of the drivers built by `./check interop`.
+        /// Directory of the drivers built by `./check drivers`.
         #[arg(long, default_value = "target/interop")]
         drivers: PathBuf,
     },

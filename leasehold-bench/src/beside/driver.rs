@@ -59,7 +59,7 @@ impl Driver {
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         let mut child = child.map_err(|error| {
             let program = command.get_program().display();
-            format!("cannot start {program}: {error}; build it with ./check interop")
+            format!("cannot start {program}: {error}; build it with ./check drivers")
         })?;
         let (Some(stdin), Some(stdout)) = (child.stdin.take(), child.stdout.take()) else {
             return Err("cannot open the driver's stdin and stdout".into());
