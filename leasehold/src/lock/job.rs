@@ -249,7 +249,7 @@ impl Job {
     ///
     /// Returns the errors of [`Mutex::try_lock`](crate::Mutex::try_lock) apart from `Busy`, and [`Error::Lost`]
     /// if the mutex is lost before `work` completes. If an outage begins during the claim and outlasts the
-    /// mutex, the period may stay claimed although `work` did not start.
+    /// retries of the outcome, the period may stay claimed although `work` did not start.
     ///
     /// # Cancel safety
     ///
