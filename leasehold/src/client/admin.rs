@@ -270,7 +270,7 @@ impl Client {
     /// when the TTL ends, and every 2 s. A fair mutex with waiters notifies only them.
     ///
     /// If a restart, a flush or a failover loses a lock that the call has seen held, the call gives its holder
-    /// the time to [restore](crate::manual::failover) it.
+    /// the time to [restore](crate::manual::failover) it. It then also waits until the pause of new locks has ended.
     ///
     /// If the client's [default format](crate::ClientBuilder::wire) is plain, any string counts as
     /// held, even a number, and so does a semaphore that has no holder when the call begins. Other

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::grace::PauseReading;
-use super::roster::FLOOR;
+use super::roster::{FLOOR, PAUSE_INTERVAL};
 
 /// What one waiter knows of the roster of a lock that it has seen held.
 #[derive(Default, Debug)]
@@ -38,7 +38,7 @@ impl LossWatch {
     pub fn on_free(&mut self, reading: PauseReading, elapsed: Duration) -> Option<Duration> {
         let earlier = std::mem::replace(self.latest.as_mut()?, reading);
         let delay = match reading.era {
-            _ if !reading.remaining.is_zero() => reading.remaining.min(FLOOR),
+            _ if !reading.remaining.is_zero() => reading.remaining,
             era if era == earlier.era => self.doubted_until?.saturating_sub(elapsed),
             Some((_, true)) => Duration::ZERO,
             // The pause begins only when the first holder arrives.
@@ -46,6 +46,7 @@ impl LossWatch {
         };
         self.is_settled = false;
         self.doubted_until = (!delay.is_zero()).then_some(elapsed + delay);
-        Some(delay)
+        // A waiter that slept through a restore would take a second loss for the first.
+        Some(delay.min(PAUSE_INTERVAL))
     }
 }

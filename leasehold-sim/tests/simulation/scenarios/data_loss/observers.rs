@@ -21,7 +21,7 @@ async fn restart_before(holder: &App, server: Server) {
 
 #[test]
 fn a_wait_ends_with_the_release_and_not_with_any_restart() {
-    for has_snapshot in [false, true] {
+    for (has_snapshot, gap) in [(false, secs(10)), (true, secs(10)), (false, millis(900))] {
         simulate(async move {
             let server = Server::start("").await;
             let (holder, waiter) = (connect(server).await, connect(server).await);
@@ -37,7 +37,7 @@ fn a_wait_ends_with_the_release_and_not_with_any_restart() {
             };
             let work = async {
                 for _ in 0..3 {
-                    sleep(secs(10)).await;
+                    sleep(gap).await;
                     restart_before(&holder, server).await;
                 }
                 sleep(secs(10)).await;
