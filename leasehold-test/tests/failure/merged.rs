@@ -21,7 +21,8 @@ fn merged() -> Trigger {
 }
 
 pub(super) async fn connect(url: &str) -> Client {
-    let builder = long_timeouts().ttl(LONG).key_tracking(false);
+    // While it awaits a reading of the roster, a renewal thread would write the partial batch of a descheduled test.
+    let builder = long_timeouts().ttl(LONG).renewal_thread(false);
     builder.connect(url).await.unwrap()
 }
 
