@@ -35,6 +35,9 @@ pub(super) fn new(seed: u64) -> Plan {
     if plan.topology == Topology::Standalone {
         faults.extend([ServerFault::Restart, ServerFault::RestartFromSnapshot]);
     }
+    if plan.topology == Topology::Cluster {
+        faults.push(ServerFault::FlushInMigration);
+    }
     plan.server_faults = some_of(&faults, one_of(&[1, 1, 2, 4]));
     plan
 }

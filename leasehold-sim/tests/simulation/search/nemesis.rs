@@ -271,14 +271,8 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
             impair(scope, lag, length).await;
         }
         ServerFault::Switchover => deployment.switch_over(master, replica.unwrap()).await,
-        ServerFault::Migration => {
-            let key = if one_in(4) {
-                crowd::name(0)
-            } else {
-                counts::name(one_of(&plan.work))
-            };
-            deployment.migrate(&key, length / 16).await;
-        }
+        ServerFault::Migration => deployment.migrate(&any_key(plan), length / 16).await,
+        ServerFault::FlushInMigration => flush_in_migration(shared).await,
         ServerFault::SecondMaster => follow(master, replica.unwrap()).await,
         ServerFault::LastingOutage => {
             // Only its start and its end count as faults, so the time between must look healthy.
@@ -287,6 +281,25 @@ async fn disturb_servers(shared: &Shared, fault: ServerFault, length: Duration) 
         }
     }
     deployment.settle().await;
+}
+
+fn any_key(plan: &Plan) -> String {
+    if one_in(4) {
+        crowd::name(0)
+    } else {
+        counts::name(one_of(&plan.work))
+    }
+}
+
+/// Leaves the holders the time of a floor to notice the flush, before the slot changes its master.
+async fn flush_in_migration(shared: &Shared) {
+    let (key, deployment) = (any_key(&shared.plan), &shared.deployment);
+    let (source, _) = deployment.masters_by_owner(&key).await;
+    let flush = async {
+        sleep(up_to(Duration::from_secs(1))).await;
+        source.query::<()>(&["FLUSHALL"]).await;
+    };
+    tokio::join!(deployment.migrate(&key, Duration::from_secs(3)), flush);
 }
 
 /// Promotes a `replica` that has missed the last writes of its `master`.
@@ -475,7 +488,7 @@ async fn restart(shared: &Shared, master: Server, length: Duration) {
 fn consequence(plan: &Plan, fault: ServerFault) -> Fault {
     match (fault, plan.topology) {
         (ServerFault::FlushScripts, _) => Fault::FlushScripts,
-        (ServerFault::FlushAll, _) => Fault::Flush,
+        (ServerFault::FlushAll | ServerFault::FlushInMigration, _) => Fault::Flush,
         (ServerFault::Migration, _) => Fault::Migration,
         (ServerFault::RefuseWrites | ServerFault::Blackout | ServerFault::ReplicaLag, _) => {
             Fault::Outage

@@ -156,6 +156,8 @@ pub(crate) enum ServerFault {
     /// A replica receives the writes late, and then catches up.
     ReplicaLag,
     Migration,
+    /// A master is flushed while it exports a slot, and the migration ends a few seconds later.
+    FlushInMigration,
     /// The address moves to the promoted replica, while the old master keeps running.
     SecondMaster,
     /// The sentinels replace a master that only one host can reach.

@@ -185,9 +185,16 @@ impl Restorer {
         let mut holds = self.watchdog.holds();
         holds.retain(|hold| !hold.spec.settings.is_vote && store.is_checking(hold.name()));
         let batches = self.watchdog.batches(holds.clone());
-        let searches = batches
-            .iter()
-            .map(|(kind, batch)| self.find_missing(*kind, batch, may_follow_restart));
+        let searches = batches.iter().map(async |(kind, batch)| {
+            let missing = self.find_missing(*kind, batch, may_follow_restart).await;
+            // The slot may be moving to a master that has lost nothing. A batch has only one slot.
+            if let Some(hold) = missing.as_ref().unwrap_or(batch).first()
+                && let Some(grace) = store.grace().filter(|_| restore.is_in_pause())
+            {
+                grace.on_restore_needed(hold.name());
+            }
+            missing
+        });
         let results = join_all(searches.collect()).await;
         let mut found = Checked {
             is_incomplete: results.iter().any(Option::is_none),

@@ -52,10 +52,11 @@ struct Checks {
     is_blind: bool,
     /// The client has missed readings since its holds were last known to be intact.
     has_missed_readings: bool,
-    is_running: bool,
+    /// What the running check does with a missing hold.
+    running: Option<Restore>,
     /// The latest check has failed, and the next one follows a regular reading.
     awaits_reading: bool,
-    /// The latest check has found a key missing in an open era.
+    /// A check has found a key missing in an open era.
     ends_era: bool,
     has_evicted_lock: bool,
     /// Each reading that was sent until this time has had its check, and has ended no era.
@@ -181,6 +182,22 @@ impl Member {
             self.repeat_reading();
         }
         is_first
+    }
+
+    /// Records that a closed era of any master has to restore a hold which this one serves, or soon will.
+    ///
+    /// Unless this master's own check is restoring, its era must end too.
+    pub(crate) fn on_restore_needed(&mut self) {
+        if !self.checks.running.is_some_and(Restore::is_in_pause) {
+            self.checks.era = Some(UNKNOWN_ERA.into());
+            self.checks.ends_era = true;
+            self.repeat_reading();
+        }
+    }
+
+    /// Returns `true` if the next reading ends the era, whose check must then give way to that of the next.
+    pub(crate) fn ends_era(&self) -> bool {
+        self.checks.ends_era
     }
 
     /// Records a new connection. A reading that was sent before must not be passed on.
@@ -354,8 +371,7 @@ impl Member {
 
     /// Returns `true` if no check is running or due, and the roster knows the result of the last.
     fn is_settled(&self) -> bool {
-        let checks = &self.checks;
-        !self.is_outdated && !checks.is_running && !checks.ends_era && self.due_check().is_none()
+        !self.is_outdated && !self.is_checking() && !self.ends_era() && self.due_check().is_none()
     }
 
     fn due_check(&self) -> Option<Check> {
@@ -384,15 +400,17 @@ impl Member {
 
     /// Starts a check if one is due. It must end before the next one starts.
     pub(crate) fn start_check(&mut self) -> Option<Check> {
-        let check = self.due_check().filter(|_| !self.checks.awaits_reading)?;
-        self.checks.is_running = true;
+        let check = self
+            .due_check()
+            .filter(|_| !self.checks.awaits_reading && !self.ends_era())?;
+        self.checks.running = Some(check.restore);
         self.checks.is_blind = false;
         self.checks.evictions = check.evictions;
         Some(check)
     }
 
     pub(crate) fn is_checking(&self) -> bool {
-        self.checks.is_running
+        self.checks.running.is_some()
     }
 
     pub(crate) fn on_checked(&mut self, check: Check, found: Checked, now: Timestamp) {
@@ -401,7 +419,7 @@ impl Member {
             .as_ref()
             .is_some_and(Taken::may_have_evicted_locks);
         let checks = &mut self.checks;
-        checks.is_running = false;
+        checks.running = None;
         if found.has_restored {
             checks.restored_at = Some(now);
         }

@@ -39,7 +39,7 @@ const MAX_LEASE: Duration = Duration::from_secs(120);
 /// The usual limit of a pause. A call that does not wait for a busy lock still waits this long.
 pub(crate) const USUAL_PAUSE: Duration = FLOOR.saturating_add(READING_INTERVAL);
 
-/// Stands for the era of holds from another master.
+/// Stands for the era of holds from another master. `roster.lua` ends any era for it.
 pub(crate) const UNKNOWN_ERA: &str = "?";
 
 /// Returns the roster of a server that is not a cluster node.

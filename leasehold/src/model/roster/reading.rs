@@ -166,6 +166,13 @@ pub(crate) enum Restore {
     Displacing,
 }
 
+impl Restore {
+    /// Returns `true` if the era is closed, and stays so until the check has ended.
+    pub(crate) fn is_in_pause(self) -> bool {
+        matches!(self, Self::Repeatedly | Self::Displacing)
+    }
+}
+
 /// What a check has found.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Checked {

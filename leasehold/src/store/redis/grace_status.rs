@@ -53,6 +53,13 @@ impl GraceStatus<'_> {
         self.rosters_of(name).len() > 1
     }
 
+    /// Closes every master that may serve the lock `name`, until the client has restored it.
+    pub(crate) fn on_restore_needed(self, name: &Name) {
+        for roster in self.rosters_of(name) {
+            roster.on_restore_needed();
+        }
+    }
+
     fn rosters_of(self, name: &Name) -> Vec<Arc<Roster>> {
         let store = self.0.get().ok();
         let topology = store.as_ref().and_then(|store| store.discovery.get());

@@ -5,6 +5,7 @@ mod counts;
 mod eviction;
 mod jobs;
 mod kinds;
+mod migrations;
 mod observers;
 mod pauses;
 mod restoring;

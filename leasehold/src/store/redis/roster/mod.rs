@@ -388,6 +388,15 @@ impl Roster {
             .is_some_and(Member::is_checking)
     }
 
+    /// Closes this master until the client has restored a hold that another one has lost.
+    pub(super) fn on_restore_needed(&self) {
+        if let Some(member) = &mut self.state.lock().member {
+            member.on_restore_needed();
+        }
+        self.wanted.notify_one();
+        self.changed.send_replace(());
+    }
+
     /// Returns for how long the master is known to grant no lock.
     pub(super) fn remaining_pause(&self) -> Option<Duration> {
         let (state, now) = (&mut *self.state.lock(), Clock::Boot.now());

@@ -462,11 +462,11 @@ impl Roster {
                 }
                 found
             };
-            let reconnected = changed.wait_for(|()| !self.is_main(main.as_ref()));
+            let outdated = changed.wait_for(|()| self.is_check_outdated(main.as_ref()));
             let found = tokio::select! {
                 biased;
-                // Only a reading shows whether the next server allows a restore.
-                () = async { drop(reconnected.await) } => Checked { is_incomplete: true, ..Checked::default() },
+                // Only a reading shows whether the next server or era allows a restore.
+                () = async { drop(outdated.await) } => Checked { is_incomplete: true, ..Checked::default() },
                 found = run => found,
             };
             if let Some(member) = &mut self.state.lock().member {
@@ -477,12 +477,11 @@ impl Roster {
         }
     }
 
-    fn is_main(&self, session: Option<&Weak<dyn Link>>) -> bool {
+    /// `session` was the main connection at the start of the check.
+    fn is_check_outdated(&self, session: Option<&Weak<dyn Link>>) -> bool {
         let state = self.state.lock();
-        state
-            .main
-            .as_ref()
-            .zip(session)
-            .is_some_and(|(main, session)| main.ptr_eq(session))
+        let sessions = state.main.as_ref().zip(session);
+        sessions.is_none_or(|(main, session)| !main.ptr_eq(session))
+            || state.member.as_ref().is_some_and(Member::ends_era)
     }
 }

@@ -290,7 +290,7 @@ end
 -- checked      the era in which it has checked its holds, or empty if it has had none
 -- is_expected  1 if it was in the last open roster that it has read, and has not left since
 -- owed         for how long its lost guards may still be in use
--- ends         an era that must end, because the client has found a key missing
+-- ends         an era that must end, because the client has found a key missing, or ? for any
 -- was_evicted  1 if the server has evicted one of its locks
 -- report_*     after a reconnect: the time and the size of the last open roster that it has read,
 --              and for how long the leases in that roster may still last
@@ -307,7 +307,7 @@ local function read(node, lease, checked, is_expected, owed, ends, was_evicted, 
         redis.call('del', roster)
         state, is_open = load_state(), false
     end
-    local cause = detect_loss(run_id, replication) or is_open and ends == state.era_id and 'removed'
+    local cause = detect_loss(run_id, replication) or is_open and (ends == state.era_id or ends == '?') and 'removed'
     if cause then
         start_era(cause)
     end

@@ -1,0 +1,104 @@
+//! A cluster master loses a lock whose slot is moving to another master.
+
+use leasehold_sim::sim::time::{now, sleep};
+use leasehold_sim::{Client, Lease};
+
+use super::{Loss, USUAL_PAUSE, lock};
+use crate::scenarios::support::{App, millis, secs};
+use crate::world::deployment::{Deployment, Topology};
+use crate::world::link::{Effect, Scope};
+use crate::world::runner::simulate;
+use crate::world::server::Server;
+use crate::world::wire;
+
+const LOCK: &str = "lock";
+
+/// Returns the cluster, the master of [`LOCK`], a holder and a rival. Both masters have an open era.
+async fn start() -> (Deployment, Server, App, App) {
+    let servers = Deployment::with_shards(2, Topology::Cluster, "").await;
+    let url = &servers.urls()[0];
+    let holder = App::connect(Client::builder(), url).await;
+    let rival = App::connect(Client::builder(), url).await;
+    for index in 0..8 {
+        drop(lock(&rival, &format!("unused:{index}")).await);
+    }
+    let (source, _) = servers.masters_by_owner(LOCK).await;
+    (servers, source, holder, rival)
+}
+
+/// Flushes the source in an open migration, and checks that `take` succeeds only once `guard` is dropped.
+async fn assert_survives(
+    (servers, source): (&Deployment, Server),
+    (lease, guard): (Lease, impl Sized),
+    take: impl Future<Output: Sized>,
+) {
+    let work = async {
+        servers.migrate(LOCK, secs(4)).await;
+        sleep(secs(40)).await;
+        assert!(lease.is_held());
+        drop(guard);
+        now()
+    };
+    let rival = async {
+        sleep(secs(1)).await;
+        Loss::FlushAll.inject(source).await;
+        let _guard = take.await;
+        now()
+    };
+    let (released_at, taken_at) = tokio::join!(work, rival);
+    assert!((released_at..released_at + USUAL_PAUSE).contains(&taken_at));
+}
+
+#[test]
+fn a_read_lock_survives_a_flush_in_an_open_migration() {
+    simulate(async {
+        let (servers, source, holder, rival) = start().await;
+        let guard = holder.client.rw_lock(LOCK).read().await.unwrap();
+        let take = async { rival.client.rw_lock(LOCK).write().await.unwrap() };
+        assert_survives((&servers, source), (guard.lease(), guard), take).await;
+    });
+}
+
+#[test]
+fn a_permit_survives_a_flush_in_an_open_migration() {
+    simulate(async {
+        let (servers, source, holder, rival) = start().await;
+        let semaphore = |app: &App| app.client.permit_semaphore(LOCK).size(1);
+        let guard = semaphore(&holder).acquire().await.unwrap();
+        let take = async { semaphore(&rival).acquire().await.unwrap() };
+        assert_survives((&servers, source), (guard.lease(), guard), take).await;
+    });
+}
+
+#[test]
+fn a_mutex_survives_a_flush_in_an_open_migration() {
+    simulate(async {
+        let (servers, source, holder, rival) = start().await;
+        let guard = lock(&holder, LOCK).await;
+        let take = lock(&rival, LOCK);
+        assert_survives((&servers, source), (guard.lease(), guard), take).await;
+    });
+}
+
+#[test]
+fn a_check_closes_the_master_that_has_got_the_slot_since_the_flush() {
+    simulate(async {
+        let (servers, source, holder, rival) = start().await;
+        let guard = lock(&holder, LOCK).await;
+        sleep(secs(2)).await;
+        let _slow = wire::impair(
+            Scope::Link(holder.host, source.port),
+            Effect::Delay(millis(100)),
+        );
+        Loss::FlushAll.inject(source).await;
+        servers.migrate(LOCK, millis(1)).await;
+        sleep(secs(1)).await;
+        // The new master was open meanwhile, so the holder may report a loss.
+        let second = rival.client.mutex(LOCK).try_lock_for(secs(10)).await;
+        assert!(second.is_err(), "{second:?}");
+        drop(guard);
+        let started = now();
+        let _second = lock(&rival, LOCK).await;
+        assert!(now() - started < USUAL_PAUSE);
+    });
+}
