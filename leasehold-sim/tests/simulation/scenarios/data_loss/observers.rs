@@ -54,6 +54,28 @@ fn a_wait_ends_with_the_release_and_not_with_any_restart() {
 }
 
 #[test]
+fn a_wait_outlasts_a_second_restart_before_the_restore() {
+    for downtime in [millis(600), millis(2500)] {
+        simulate(async move {
+            let server = Server::start("").await;
+            let (holder, waiter) = (connect(server).await, connect(server).await);
+            let _guard = lock(&holder, "lock:x").await;
+            let restarts = async {
+                sleep(secs(5)).await;
+                let _silence = holder.impair(Effect::Silence);
+                for downtime in [millis(10), downtime] {
+                    restart(server, downtime).await;
+                    sleep(millis(1200)).await;
+                }
+            };
+            let wait = waiter.client.wait_until_free("lock:x", secs(20));
+            let (result, ()) = tokio::join!(wait, restarts);
+            assert!(matches!(result, Err(Error::Busy)), "{result:?}");
+        });
+    }
+}
+
+#[test]
 fn a_wait_that_expires_before_the_restore_reports_a_busy_lock() {
     simulate(async {
         let server = Server::start("").await;

@@ -104,6 +104,12 @@ pub(in crate::store::redis) async fn read_pause(
         Err(error) if error.is_retryable() => return Err(error),
         // Clients do without the roster on a server that refuses it.
         Ok(Value::Nil) | Err(_) => return Ok(PauseReading::NONE),
+        Ok(Value::Bytes(run_id)) => {
+            return Ok(PauseReading {
+                era: Some((crc32fast::hash(&run_id).into(), false)),
+                ..PauseReading::NONE
+            });
+        }
         Ok(reply) => Reply::parse(&reply)?.reading,
     };
     let start = reading.server_time.saturating_sub(millis(reading.age));

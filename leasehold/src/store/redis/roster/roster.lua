@@ -7,7 +7,8 @@
 -- ARGV[2]  the client's ID, or for 'note', checksums of holds with a space between them
 -- ARGV[3]  1 if the script may call INFO, or else 0
 -- ARGV     for 'read' and 'leave', from the fourth: the arguments of `read`, below
--- reply    an array of names and values | nil for 'note', and for 'peek' without a roster or after its open era has ended
+-- reply    an array of names and values | nil for 'note'
+--          | the run ID or nil for 'peek' without a roster, or after its open era has ended
 local roster, action, client, has_info = KEYS[1], ARGV[1], ARGV[2], ARGV[3] == '1'
 
 -- All times are in ms. `model/roster` explains the first six.
@@ -365,8 +366,9 @@ end
 
 if action == 'peek' then
     clamp_times()
-    local has_ended = is_open and detect_loss(field(info('server'), 'run_id'), info('replication'))
-    return state.era_id and not has_ended and describe() or nil
+    local run_id = field(info('server'), 'run_id')
+    local has_ended = is_open and detect_loss(run_id, info('replication'))
+    return state.era_id and not has_ended and describe() or run_id
 end
 redis.call('hdel', roster, 'leasehold:probe')
 if action == 'note' then
