@@ -148,3 +148,17 @@ fn a_monitor_outlasts_a_shortage_of_threads() {
         assert_uses(&app, replica).await;
     });
 }
+
+#[test]
+fn a_new_client_stops_dialing_a_silent_master_once_it_is_replaced() {
+    simulate(async {
+        let (servers, url, master, replica) = start().await;
+        master.set_paused(true);
+        let builder = Client::builder().connect_timeout(secs(60));
+        let connect = async { (App::connect(builder, &url).await, now()) };
+        let promote = async { (servers.promote(replica).await, now()).1 };
+        let ((app, connected_at), promoted_at) = tokio::join!(connect, promote);
+        assert!(connected_at < promoted_at + secs(3), "{connected_at:?}");
+        assert_uses(&app, replica).await;
+    });
+}

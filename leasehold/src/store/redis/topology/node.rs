@@ -76,17 +76,18 @@ impl State {
 impl Node {
     /// Connects, and then starts the supervisor. Also returns what that server can do.
     ///
-    /// This dials again only if the candidates have changed meanwhile. A master that the sentinels
-    /// replace closes its connections, also in the middle of a handshake.
+    /// This starts over only if the candidates change meanwhile. A master that the sentinels replace
+    /// may be silent, or close its connections in the middle of a handshake.
     pub(crate) async fn connect(
         mut candidates: Candidates,
         context: SessionContext,
     ) -> Result<(Self, Capabilities)> {
         let dialled = loop {
             let known = candidates.borrow_and_update().clone();
-            match dial(&known).await {
-                Err(_) if candidates.has_changed().unwrap_or(false) => {}
-                result => break result?,
+            tokio::select! {
+                biased;
+                Ok(()) = candidates.changed() => {}
+                result = dial(&known) => break result?,
             }
         };
         ConnectionKind::Commands.connected(&dialled.endpoint);
