@@ -216,7 +216,7 @@ impl Member {
     pub(crate) fn is_overdue(&self, now: Timestamp) -> bool {
         self.latest
             .as_ref()
-            .is_some_and(|it| now > it.sent_at.after(FLOOR))
+            .is_some_and(|it| now >= it.sent_at.after(FLOOR))
     }
 
     pub(crate) fn repeat_reading(&mut self) {

@@ -322,14 +322,14 @@ fn a_permit_is_restored_although_a_snapshot_has_a_released_one_in_its_place() {
 
 #[test]
 fn a_holder_follows_a_name_in_time_although_the_old_address_is_silent() {
-    for offset in 0..6 {
+    for offset in 0..16 {
         simulate(async move {
             let (old, new) = (Server::start("").await, Server::start_unused("").await);
             dns::set_name("locks.test", &[old.port]);
             let holder = App::connect(Client::builder(), "redis://locks.test").await;
             let guard = lock(&holder, "lock:x").await;
             old.set_paused(true);
-            sleep(secs(6) + millis(600) * offset).await;
+            sleep(millis(300) + millis(600) * offset).await;
             dns::set_name("locks.test", &[new.port]);
             assert!(is_busy(&connect(new).await, "lock:x").await, "{offset}");
             guard.release().await.unwrap();

@@ -13,6 +13,7 @@ use crate::scenarios::support::{millis, secs};
 use crate::world::deployment::{Topology, follow};
 use crate::world::link::Effect;
 use crate::world::runner::simulate;
+use crate::world::server::Server;
 use crate::world::wire;
 
 on_topologies!(an_unreplicated_lock_stays_held);
@@ -49,6 +50,40 @@ fn an_unreplicated_lock_has_two_holders_without_the_protection() {
             assert!(guard.lease().remaining() > secs(1), "{topology:?}");
             shard.stop(&[&holder, &rival]);
         }
+    });
+}
+
+on_topologies!(clients_leave_a_silent_master_that_is_replaced_at_once: host_list = HostList, endpoint = MovingAddress);
+async fn clients_leave_a_silent_master_that_is_replaced_at_once(
+    topology: Topology,
+    replicas: usize,
+) {
+    let shard = Shard::start(topology, replicas).await;
+    let holder = shard.connect().await;
+    let guard = lock(&holder, LOCK).await;
+    sleep(millis(100)).await;
+    shard.master.set_paused(true);
+    sleep(millis(100)).await;
+    shard.servers.promote_alone(shard.replicas[0]).await;
+    assert_at_most(time_to_lock(&holder).await, USUAL_PAUSE);
+    guard.release().await.unwrap();
+}
+
+#[test]
+fn a_brief_silence_leads_no_client_to_an_unrelated_master_of_its_list() {
+    simulate(async {
+        let shard = Shard::start(Topology::HostList, 1).await;
+        let holder = shard.connect().await;
+        let guard = lock(&holder, LOCK).await;
+        shard.replicas[0].kill();
+        let stranger = Server::start_unused("").await;
+        wire::route(shard.replicas[0].port, stranger.port);
+        shard.master.set_paused(true);
+        sleep(millis(3500)).await;
+        shard.master.set_paused(false);
+        sleep(secs(20)).await;
+        assert!(!stranger.has_key(LOCK).await);
+        guard.release().await.unwrap();
     });
 }
 

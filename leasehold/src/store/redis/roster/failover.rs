@@ -138,9 +138,21 @@ impl Roster {
         .await;
     }
 
-    /// Returns `true` if the master has this replication ID, or was promoted from the one that has it.
-    pub(in crate::store::redis) fn has_history(&self, id: &str) -> bool {
-        self.state.lock().server.history.iter().any(|it| it == id)
+    /// Completes while the client is active, and only its URL can lead it to a new master.
+    pub(in crate::store::redis) async fn follows_url(&self) {
+        self.until(|| self.settings.evidence == Evidence::Dial && self.is_active())
+            .await;
+    }
+
+    /// Returns `true` if the master should have answered a reading by now.
+    pub(in crate::store::redis) fn is_overdue(&self) -> bool {
+        let (state, now) = (&mut *self.state.lock(), Clock::Boot.now());
+        state.member(now).is_some_and(|it| it.is_overdue(now))
+    }
+
+    /// Returns the replication IDs of the master and of its predecessor, if a reading has shown them.
+    pub(in crate::store::redis) fn history(&self) -> Option<[String; 2]> {
+        Some(self.state.lock().server.history.clone()).filter(|[id, _]| !id.is_empty())
     }
 
     /// Continues the activity of the client on the cluster master that has replaced the one of `old`.

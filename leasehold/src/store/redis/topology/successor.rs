@@ -4,9 +4,10 @@ use std::future::pending;
 use std::sync::Arc;
 
 use futures_util::future::join;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::watch;
 
-use crate::model::roster::FLOOR;
+use crate::model::roster::{FLOOR, READING_INTERVAL};
 use crate::store::Clock;
 use crate::store::redis::connect::dial::Endpoint;
 use crate::store::redis::connect::master::{Dialled, dial_unique};
@@ -15,6 +16,7 @@ use crate::store::redis::connect::run_id::RunId;
 use crate::store::redis::connect::temporary_key::TemporaryKey;
 use crate::store::redis::reply::info_fields;
 use crate::store::redis::resp::{Value, cmd};
+use crate::store::redis::roster::Roster;
 use crate::store::redis::session::demotion::SUCCESSOR_POLL_INTERVAL;
 use crate::store::redis::session::state::Session;
 use crate::store::redis::wait;
@@ -34,6 +36,12 @@ enum Doubt {
     Role,
     /// A `WAIT` has counted too few replicas, which may only lag.
     Shortfall,
+}
+
+/// The master that a host leads to.
+enum Found {
+    Successor(Dialled),
+    NoSuccessor,
 }
 
 #[derive(Clone)]
@@ -89,6 +97,7 @@ impl Search<'_> {
             dialled = self.dial_after_doubts(Hosts::Same, &run_id, doubts.clone()) => dialled,
             dialled = self.dial_after_doubts(Hosts::Others, &run_id, doubts), if may_leave_host => dialled,
             dialled = self.dial_for_roster() => dialled,
+            dialled = self.dial_beside_silence(), if !self.session.follows_acknowledgments => dialled,
         }
     }
 
@@ -101,24 +110,73 @@ impl Search<'_> {
             roster.needs_dial().await;
             let asked_at = Clock::Boot.now();
             let hosts = self.candidates.borrow().clone();
-            if let Some(endpoint) = hosts.into_iter().find(|host| host.is_at(self.server))
-                && let Ok(new) = dial_unique(&[Arc::new(endpoint.without_history())]).await
-                && let Ok(info) = new
-                    .connection
-                    .handle
-                    .send(&cmd(&["INFO", "replication"]))
-                    .await
-            {
-                // A stale name must not lead the client back to a replaced master.
-                let id = info_fields(&info).remove("master_replid");
-                if id.is_some_and(|id| !roster.has_history(&id)) {
-                    endpoint.adopt_history(&new.endpoint);
-                    return Dialled { endpoint, ..new };
+            if let Some(host) = hosts.into_iter().find(|host| host.is_at(self.server)) {
+                match self.probe(host, roster).await {
+                    Some(Found::Successor(dialled)) => return dialled,
+                    Some(Found::NoSuccessor) => {
+                        roster.on_evidence(&self.session.connection.server, asked_at);
+                    }
+                    None => {}
                 }
-                roster.on_evidence(&self.session.connection.server, asked_at);
             }
             Clock::Boot.sleep_until(asked_at.after(FLOOR)).await;
         }
+    }
+
+    /// Checks where the hosts lead while an active client's master is silent. The floor of a new master would
+    /// otherwise end before the connection does.
+    async fn dial_beside_silence(&self) -> Dialled {
+        let Some(roster) = &self.session.roster else {
+            return pending().await;
+        };
+        let mut is_silent = false;
+        loop {
+            let silence = async {
+                roster.follows_url().await;
+                let silence = &self.session.connection.handle.silence;
+                silence.lasts(READING_INTERVAL).await;
+            };
+            // Each round replaces the last, which may be waiting for an address that the name has left.
+            tokio::select! {
+                biased;
+                Some(dialled) = self.probe_all(roster), if is_silent => return dialled,
+                () = silence => is_silent = roster.is_overdue(),
+            }
+        }
+    }
+
+    async fn probe_all(&self, roster: &Roster) -> Option<Dialled> {
+        let hosts = self.candidates.borrow().clone();
+        let probes = hosts.into_iter().map(|host| self.probe(host, roster));
+        let mut probes = FuturesUnordered::from_iter(probes);
+        loop {
+            if let Some(Found::Successor(dialled)) = probes.next().await? {
+                return Some(dialled);
+            }
+        }
+    }
+
+    /// Dials `host` with a new lookup. Returns `None` if that leads to no master.
+    async fn probe(&self, host: Arc<Endpoint>, roster: &Roster) -> Option<Found> {
+        let new = dial_unique(&[Arc::new(host.without_history())])
+            .await
+            .ok()?;
+        let info = cmd(&["INFO", "replication"]);
+        let mut info = info_fields(&new.connection.handle.send(&info).await.ok()?);
+        let (id, previous) = (info.remove("master_replid"), info.remove("master_replid2"));
+        let is_successor = roster.history().is_some_and(|history| {
+            // A stale name must not lead the client back to a replaced master. Another host may be any old master.
+            id.is_some_and(|id| !history.contains(&id))
+                && (host.is_at(self.server) || previous.as_ref() == Some(&history[0]))
+        });
+        if !is_successor {
+            return Some(Found::NoSuccessor);
+        }
+        host.adopt_history(&new.endpoint);
+        Some(Found::Successor(Dialled {
+            endpoint: host,
+            ..new
+        }))
     }
 
     /// `run_id` is that of the connected master.
