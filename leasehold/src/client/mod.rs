@@ -118,8 +118,8 @@ pub struct Client {
 impl Client {
     fn with_engine(engine: Arc<Engine>) -> Self {
         Self {
+            value_tables: ValueTables::new(&engine),
             engine,
-            value_tables: Arc::default(),
             ended_terms: Arc::default(),
             _guards: ProvedSend::default(),
         }

@@ -383,3 +383,27 @@ fn a_failed_decrement_does_not_count_as_a_release() {
         }
     });
 }
+
+#[test]
+fn a_huge_foreign_value_delays_no_renewal() {
+    const STORE: &str = "return redis.call('hset', KEYS[1], 'value', string.rep('1', 8e6))";
+    for age in [millis(0), millis(100), secs(5)] {
+        simulate(async move {
+            let server = Server::start("").await;
+            let app = App::connect(Client::builder().ttl(secs(6)), &server.url()).await;
+            let value = app.client.value_mutex("v");
+            let read = || value.get_or_compute(async |_| Ok::<_, ()>(vec![7]));
+            for _ in 0..2 {
+                assert_eq!(read().await.unwrap(), Ok(vec![7]));
+            }
+            let store = ["EVAL", STORE, "1", "{v}:leasehold_value"];
+            server.query::<u32>(&store).await;
+            let _link = app.impair(Effect::Rate(500_000));
+            let guard = app.client.mutex("lock:x").lock().await.unwrap();
+            sleep(age).await;
+            read().await.unwrap_err();
+            sleep(secs(30)).await;
+            guard.release().await.unwrap();
+        });
+    }
+}

@@ -63,8 +63,7 @@ enum Attempt {
 
 impl Holder for Restorer {
     fn has_holds(&self) -> bool {
-        // A caller may read a grant long after its request.
-        self.watchdog.has_holds() || self.shared.reaper.has_work_in_flight()
+        self.watchdog.may_have_holds()
     }
 
     fn missing_holds_in_use_for(&self) -> Duration {

@@ -64,6 +64,12 @@ pub(super) async fn read(
 }
 
 impl ValueTables {
+    /// Another program may have stored a huge value since the last read. Its reply must delay no renewal.
+    fn may_read_without_limit(&self, shared: &Shared, name: &Name) -> bool {
+        let is_known = self.within_limit.lock().contains(name);
+        is_known && (!self.watchdog.may_have_holds() || shared.store.isolate_renewals(name))
+    }
+
     /// Records the `reply` to a read. A reply that is far too large ends the connection, or arrives too late.
     fn record_size(&self, name: &Name, reply: Option<&Current>) {
         let mut names = self.within_limit.lock();
@@ -91,7 +97,7 @@ async fn serve(shared: Arc<Shared>, tables: Arc<ValueTables>, key: (Name, ReadMo
             mode: key.1,
         };
         let mut options = RequestOptions::new(deadline);
-        options.optimistic = tables.within_limit.lock().contains(&key.0);
+        options.optimistic = tables.may_read_without_limit(&shared, &key.0);
         let result = shared.store.submit(op, options).await.into_result();
         tables.record_size(&key.0, result.as_ref().ok());
         for (_, reply) in readers {

@@ -142,6 +142,11 @@ impl Node {
             .min_by_key(|session| session.is_overdue())
     }
 
+    /// Returns `true` if the renewal connection is open, or else starts to open it. The master must serve `key`.
+    pub(crate) fn isolate_renewals(&self, key: &str) -> bool {
+        self.renewal.session(key).is_some()
+    }
+
     /// Marks `connection` as overdue. Returns `true` if a renewal of `key` can use another one.
     pub(crate) fn divert_renewals(&self, key: &str, connection: u64) -> bool {
         let mut sessions = self.sessions_for(key);
