@@ -7,10 +7,10 @@ use std::time::Duration;
 use crate::client::{Client, ClientBuilder};
 use crate::engine;
 use crate::error::{Error, Result};
-use crate::lock::{ActiveRun, Job, JobOutcome, MutexGuard};
+use crate::lock::{ActiveRun, Job, JobOutcome, MutexGuard, RedLock, RedLockGuard};
 pub use crate::model::grace::PauseReading;
 pub use crate::model::loss_watch::LossWatch;
-use crate::model::{ClientId, HoldId, LockKind, Ttl};
+use crate::model::{ClientId, HoldId, LockKind, Token, Ttl};
 
 /// Makes one attempt to release the hold of a dead process, which expires within `ttl`. Returns
 /// `false` if it is gone or has been adopted.
@@ -106,4 +106,18 @@ pub fn with_client_id(
     let id = ClientId::parse(id.as_bytes()).ok_or_else(|| Error::config("invalid client ID"))?;
     builder.predecessor = Some((id, engine::Inherited { holds, lease }));
     Ok(builder)
+}
+
+/// Takes over the `holds` and the `token` of a guard, for a `lock` whose clients [continue](with_client_id) those of
+/// that guard. This waits through an outage. An error or a cancellation releases nothing.
+///
+/// # Errors
+///
+/// Returns [`Error::Lost`] if too few servers have the holds.
+pub async fn adopt_red_lock(
+    lock: &RedLock,
+    holds: &[HoldId],
+    token: Option<Token>,
+) -> Result<RedLockGuard> {
+    lock.adopt(holds, token).await
 }

@@ -54,7 +54,10 @@ macro_rules! acquire_within {
 /// Applies the settings of a [`LockSpec`] for tokens to a handle.
 macro_rules! with_tokens {
     ($lock:expr, $spec:expr) => {
-        match ($spec.fenced, $spec.keep_keys) {
+        with_tokens!($lock, $spec.fenced, $spec.keep_keys)
+    };
+    ($lock:expr, $fenced:expr, $keep_keys:expr) => {
+        match ($fenced, $keep_keys) {
             (true, true) => $lock.fenced().keep_keys(),
             (true, false) => $lock.fenced(),
             (false, _) => $lock,
@@ -72,6 +75,7 @@ macro_rules! with_lease {
         }
     };
 }
+pub(crate) use with_lease;
 
 impl AnyLock {
     pub(crate) fn new(client: &Client, spec: &LockSpec, lease: LeaseMode) -> Self {

@@ -31,4 +31,5 @@ pub(crate) use launcher::describe_failure;
 pub(crate) use processes::reap_orphans;
 pub(crate) use protocol::Report;
 pub(crate) use recovery::{RELEASER, Recovery, erase_for_survivor};
+pub(crate) use spawn::Descriptor;
 pub(crate) use spawn::run_if_monitor;

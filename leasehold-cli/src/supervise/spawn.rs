@@ -50,21 +50,21 @@ struct Setup {
 }
 
 #[derive(Clone, Copy, Deserialize, Serialize)]
-pub(super) struct Descriptor {
+pub(crate) struct Descriptor {
     number: RawFd,
     /// The flags from before it was passed, which decide whether the command inherits it.
     flags: u32,
 }
 
 impl Descriptor {
-    pub(super) fn pass(file: impl AsFd) -> io::Result<Self> {
+    pub(crate) fn pass(file: impl AsFd) -> io::Result<Self> {
         let flags = fcntl_getfd(&file)?.bits();
         fcntl_setfd(&file, FdFlags::empty())?;
         let number = file.as_fd().as_raw_fd();
         Ok(Self { number, flags })
     }
 
-    pub(super) fn take<T: From<OwnedFd>>(self) -> io::Result<T> {
+    pub(crate) fn take<T: From<OwnedFd>>(self) -> io::Result<T> {
         let owned = sys::take_descriptor(self.number)?;
         fcntl_setfd(&owned, FdFlags::from_bits_retain(self.flags))?;
         Ok(owned.into())

@@ -445,6 +445,15 @@ impl RedLock {
         Ok(hold.map(|hold| RedLockGuard::new(&self.name, self.max_ttl, hold)))
     }
 
+    pub(crate) async fn adopt(
+        &self,
+        holds: &[HoldId],
+        token: Option<Token>,
+    ) -> Result<RedLockGuard> {
+        let hold = redlock::adopt(self.nodes()?, holds, token).await?;
+        Ok(RedLockGuard::new(&self.name, self.max_ttl, hold))
+    }
+
     /// Validates the members.
     fn nodes(&self) -> Result<&Arc<Nodes>> {
         if let Some(nodes) = self.nodes.get() {

@@ -11,7 +11,8 @@ use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 
 use super::held_locks::HeldLocks;
-use super::keeper::{Input, KEEPER, Lock, PROTOCOL_VERSION, READY, Server};
+use super::keeper::{Hold, Input, KEEPER, Lock, PROTOCOL_VERSION, READY};
+use super::red_lock_ids::RedLockIds;
 use crate::config::{Run, StoreConfig, fit_label};
 use crate::exit::Exit;
 use crate::locking::locks::AnyGuard;
@@ -36,9 +37,12 @@ impl Keeper {
         held_locks: Option<&HeldLocks<'_>>,
         holder: Option<Pid>,
     ) -> io::Result<Self> {
+        let red_lock_ids = held_locks.and_then(|it| it.red_lock_ids.as_ref());
         let mut input = serde_json::to_vec(&Input {
             store,
-            servers: clients.iter().map(|it| server(it, task, guard)).collect(),
+            clients: clients.iter().map(cli_support::client_id).collect(),
+            locks: locks(task, guard),
+            red_lock_ids: red_lock_ids.map(RedLockIds::pass).transpose()?,
             lease: task.lease,
             label: label(&task.label, holder),
             supervisor: supervisor.pass()?,
@@ -92,26 +96,22 @@ impl Drop for Keeper {
     }
 }
 
-/// Describes the holds of `guard` that belong to `client`.
-fn server(client: &Client, task: &Run, guard: &AnyGuard) -> Server {
-    let client = cli_support::client_id(client);
+/// Describes the holds of `guard`.
+fn locks(task: &Run, guard: &AnyGuard) -> Vec<Lock> {
     let mut locks = task.locks.refs();
     locks.sort_by(|a, b| a.name.cmp(&b.name));
     locks.dedup_by(|a, b| a.name == b.name);
-    let mut holds = guard.holds();
-    if matches!(guard, AnyGuard::RedLock(_)) {
-        holds.retain(|(hold, _)| hold.as_str().starts_with(&client));
-    }
+    let holds = match guard {
+        AnyGuard::RedLock(guard) => vec![Hold::RedLock {
+            ids: guard.hold_ids(),
+            token: guard.token(),
+            keep_keys: task.locks.keep_keys,
+        }],
+        AnyGuard::Permit(guard) => vec![Hold::Permit(guard.hold_id().clone())],
+        _ => Vec::from_iter(guard.holds().into_iter().map(|(id, _)| Hold::Other(id))),
+    };
     let locks = locks.into_iter().zip(holds);
-    let is_permit = matches!(guard, AnyGuard::Permit(_));
-    let locks = locks
-        .map(|(lock, (hold, _))| Lock {
-            lock,
-            hold,
-            is_permit,
-        })
-        .collect();
-    Server { client, locks }
+    locks.map(|(lock, hold)| Lock { lock, hold }).collect()
 }
 
 /// Returns the label with which `status` names the process that keeps the lock.

@@ -3,21 +3,17 @@
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::{AsRawFd, RawFd};
-use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use leasehold::{Client, HoldId, LockKind, Wire};
 use serde::{Deserialize, Serialize};
 
 use super::predecessor::Presence;
+use super::red_lock_ids::RedLockIds;
 use crate::config::{Kind, Mode, Run, StoreConfig};
 use crate::error::CommandError;
 use crate::locking::locks::AnyGuard;
-use crate::platform::sys::SharedMemory;
 use crate::supervise::Recovery;
-
-/// Room for the hold IDs of a RedLock's nine servers.
-const RED_LOCK_IDS_LEN: usize = 9 * 64;
 
 #[derive(Deserialize, Serialize)]
 pub(super) struct ReleaserInput<Store> {
@@ -43,8 +39,7 @@ pub(super) struct HeldLocks<'a> {
     task: &'a Run,
     store: &'a StoreConfig,
     holds: Vec<HoldId>,
-    /// The current IDs of a RedLock, as text. It keeps acquiring servers after the fork.
-    red_lock_ids: Option<SharedMemory<RED_LOCK_IDS_LEN>>,
+    pub(super) red_lock_ids: Option<RedLockIds>,
     files: Vec<File>,
     presence: Option<Presence>,
 }
@@ -67,7 +62,7 @@ impl<'a> HeldLocks<'a> {
             task,
             store,
             holds: guard.holds().into_iter().map(|(hold, _)| hold).collect(),
-            red_lock_ids: (clients.len() > 1).then(SharedMemory::new).transpose()?,
+            red_lock_ids: (clients.len() > 1).then(RedLockIds::new).transpose()?,
             files: files.collect::<Result<_, _>>()?,
             presence: Presence::bind(store, task),
         };
@@ -83,25 +78,17 @@ impl<'a> HeldLocks<'a> {
             .collect()
     }
 
-    /// Publishes the IDs of a RedLock. An interrupted call leaves fragments, which name no hold.
+    /// Publishes the IDs of a RedLock.
     pub(super) fn refresh(&self, guard: &AnyGuard) {
-        if let Some(memory) = &self.red_lock_ids {
-            let ids = Vec::from_iter(guard.holds().iter().map(|(hold, _)| hold.to_string()));
-            let text = format!("{:RED_LOCK_IDS_LEN$}", ids.join(" "));
-            for (cell, byte) in memory.iter().zip(text.bytes()) {
-                cell.store(byte.into(), SeqCst);
-            }
+        if let Some(ids) = &self.red_lock_ids {
+            ids.publish(guard);
         }
     }
 
     /// Returns the possible hold IDs of the lock at `index` in the sorted names.
     fn holds_of(&self, index: usize) -> Vec<HoldId> {
-        let Some(memory) = &self.red_lock_ids else {
-            return vec![self.holds[index].clone()];
-        };
-        let bytes = memory.iter().map(|cell| cell.load(SeqCst).to_le_bytes()[0]);
-        let text = String::from_iter(bytes.map(char::from));
-        text.split_whitespace().flat_map(str::parse).collect()
+        let ids = self.red_lock_ids.as_ref();
+        ids.map_or_else(|| vec![self.holds[index].clone()], RedLockIds::read)
     }
 }
 

@@ -3,13 +3,12 @@
 //! It adopts the holds under the client IDs of `run`, and takes its place beside the supervisor. So the job is still
 //! terminated before its lease expires.
 
-use std::cmp::Reverse;
 use std::ffi::CStr;
 use std::io::{self, Write};
 use std::os::fd::{AsFd, RawFd};
 use std::sync::Once;
 
-use leasehold::{Client, Error, HoldId, Lease, LockKind, Loss, cli_support};
+use leasehold::{Client, Error, HoldId, Lease, LockKind, Loss, Token, cli_support};
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
@@ -18,15 +17,19 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::close;
 use super::execution::lease_poll_interval;
+use super::red_lock_ids::RedLockIds;
 use crate::config::{LeaseMode, LockRef, Protection, StoreConfig};
 use crate::connect::client::builder_for;
 use crate::error::CommandError;
 use crate::exit::Exit;
-use crate::locking::locks::{AnyGuard, RETRY_DELAY, adopt_as, detect_kind};
+use crate::locking::locks::{
+    AnyGuard, RETRY_DELAY, adopt_as, detect_kind, with_lease, with_tokens,
+};
+use crate::locking::red_lock;
 use crate::output::stderr::NonBlocking;
 use crate::output::{print_stderr, quoted};
 use crate::signals::{Signals, is_forwarded};
-use crate::supervise::{PassedHandle, Report, SupervisorHandle, leave_caller};
+use crate::supervise::{Descriptor, PassedHandle, Report, SupervisorHandle, leave_caller};
 use crate::{runtime, warnings};
 
 /// The name and command line of this process.
@@ -41,7 +44,9 @@ pub(super) const READY: &str = "ready";
 pub(super) struct Input<Store> {
     pub(super) store: Store,
     /// One for each URL.
-    pub(super) servers: Vec<Server>,
+    pub(super) clients: Vec<String>,
+    pub(super) locks: Vec<Lock>,
+    pub(super) red_lock_ids: Option<Descriptor>,
     pub(super) lease: LeaseMode,
     pub(super) label: String,
     pub(super) supervisor: PassedHandle,
@@ -49,18 +54,22 @@ pub(super) struct Input<Store> {
     pub(super) kept: Vec<RawFd>,
 }
 
-#[derive(Deserialize, Serialize)]
-pub(super) struct Server {
-    pub(super) client: String,
-    pub(super) locks: Vec<Lock>,
-}
-
 #[derive(Clone, Deserialize, Serialize)]
 pub(super) struct Lock {
     pub(super) lock: LockRef,
-    pub(super) hold: HoldId,
+    pub(super) hold: Hold,
+}
+
+#[derive(Clone, Deserialize, Serialize)]
+pub(super) enum Hold {
+    RedLock {
+        ids: Vec<HoldId>,
+        token: Option<Token>,
+        keep_keys: bool,
+    },
     /// A permit stays held if the server evicts the key of that name, which has only the count.
-    pub(super) is_permit: bool,
+    Permit(HoldId),
+    Other(HoldId),
 }
 
 /// Keeps the locks that stdin lists.
@@ -107,6 +116,7 @@ async fn keep(input: Input<StoreConfig>) -> Result<(), CommandError> {
     let mut signals = Signals::listen()?;
     let run = pipe::Receiver::from_owned_fd(io::stdin().as_fd().try_clone_to_owned()?)?;
     let mut supervisor = SupervisorHandle::resume(&input.supervisor)?;
+    let red_lock_ids = input.red_lock_ids.map(RedLockIds::resume).transpose()?;
     let mut holds = Holds::start_adopting(&input).await?;
     let lease = loop {
         match holds.lease() {
@@ -122,8 +132,9 @@ async fn keep(input: Input<StoreConfig>) -> Result<(), CommandError> {
     answer(READY);
     leave_caller(&input.kept);
     let job = Job {
-        holds: &mut holds,
+        holds: &holds,
         lease,
+        red_lock_ids,
         names: names(&input),
         termination: Once::new(),
     };
@@ -137,12 +148,8 @@ async fn keep(input: Input<StoreConfig>) -> Result<(), CommandError> {
 }
 
 fn names(input: &Input<StoreConfig>) -> String {
-    let mut locks = input.servers.iter().map(|server| &server.locks);
-    let locks = locks.find(|locks| !locks.is_empty()).into_iter().flatten();
-    quoted(
-        &Vec::from_iter(locks.map(|it| it.lock.name.clone())),
-        " and ",
-    )
+    let names = input.locks.iter().map(|it| it.lock.name.clone());
+    quoted(&Vec::from_iter(names), " and ")
 }
 
 /// The holds on all servers. Dropping this leaves them in the store.
@@ -150,8 +157,6 @@ struct Holds {
     clients: Vec<Client>,
     adoptions: JoinSet<Result<Adopted, Error>>,
     guards: Vec<Adopted>,
-    /// How many of them the job needs: all, or those of a RedLock's majority.
-    needed: usize,
 }
 
 /// A guard that releases nothing when it is dropped, because `run` or the job may still rely on the hold.
@@ -165,56 +170,70 @@ impl Drop for Adopted {
 
 impl Holds {
     async fn start_adopting(input: &Input<StoreConfig>) -> Result<Self, Error> {
-        let (needed, protection) = match &input.servers[..] {
-            [server] => (server.locks.len(), Protection::Full),
-            servers => (servers.len() / 2 + 1, Protection::Off),
+        let protection = match input.clients.len() {
+            1 => Protection::Full,
+            _ => Protection::Off,
         };
-        let (mut clients, mut adoptions) = (vec![], JoinSet::new());
-        for (index, server) in input.servers.iter().enumerate() {
+        let mut clients = vec![];
+        for (index, id) in input.clients.iter().enumerate() {
             let (builder, url) = builder_for(&input.store, &input.label, index, protection)?;
-            let (holds, lease) = (server.locks.len(), input.lease.length());
-            let builder = cli_support::with_client_id(builder, &server.client, holds, lease)?;
-            let client = builder.lazy().connect_to(&url).await?;
-            for lock in &server.locks {
-                adoptions.spawn(adopt_with_retry(
-                    client.clone(),
-                    lock.clone(),
-                    input.lease,
-                    protection,
-                ));
-            }
-            clients.push(client);
+            let (holds, lease) = (input.locks.len(), input.lease.length());
+            let builder = cli_support::with_client_id(builder, id, holds, lease)?;
+            clients.push(builder.lazy().connect_to(&url).await?);
+        }
+        let mut adoptions = JoinSet::new();
+        for Lock { lock, hold } in input.locks.iter().cloned() {
+            let (client, lease) = (clients[0].clone(), input.lease);
+            match hold {
+                Hold::RedLock {
+                    ids,
+                    token,
+                    keep_keys,
+                } => {
+                    let lock = red_lock::handle(&clients, &input.store, &lock.name, lock.plain);
+                    let lock = with_lease!(with_tokens!(lock, token.is_some(), keep_keys), lease);
+                    adoptions.spawn(async move {
+                        let guard = cli_support::adopt_red_lock(&lock, &ids, token).await?;
+                        Ok(Adopted(Some(AnyGuard::RedLock(guard))))
+                    })
+                }
+                Hold::Permit(id) => adoptions.spawn(adopt_with_retry(
+                    client,
+                    lock,
+                    Some(LockKind::Permits),
+                    id,
+                    lease,
+                )),
+                Hold::Other(id) => adoptions.spawn(adopt_with_retry(client, lock, None, id, lease)),
+            };
         }
         let guards = vec![];
         Ok(Self {
             clients,
             adoptions,
             guards,
-            needed,
         })
     }
 
-    /// Waits for the next adoption. Fails if too few can still succeed. Cancel safe.
+    /// Waits for the next adoption. Cancel safe.
     async fn adopt_next(&mut self) -> Result<(), Error> {
-        let Some(Ok(result)) = self.adoptions.join_next().await else {
-            return std::future::pending().await;
-        };
-        match result {
-            Ok(guard) => self.guards.push(guard),
-            Err(error) if self.guards.len() + self.adoptions.len() < self.needed => {
-                return Err(error);
-            }
-            Err(_) => {}
+        if let Some(result) = self.adoptions.join_next().await {
+            self.guards.push(result.map_err(|_| Error::Interrupted)??);
         }
         Ok(())
     }
 
-    /// Returns the lease that ends when too few holds are left, once enough have been adopted.
+    fn guards(&self) -> impl Iterator<Item = &AnyGuard> {
+        self.guards.iter().filter_map(|it| it.0.as_ref())
+    }
+
+    /// Returns the lease that ends first, once every hold has been adopted.
     fn lease(&self) -> Option<Lease> {
-        let guards = self.guards.iter().filter_map(|it| it.0.as_ref());
-        let mut leases = Vec::from_iter(guards.map(AnyGuard::lease));
-        leases.sort_by_cached_key(|lease| Reverse(lease.remaining()));
-        leases.into_iter().nth(self.needed - 1)
+        let first = self
+            .guards()
+            .map(AnyGuard::lease)
+            .min_by_key(Lease::remaining);
+        first.filter(|_| self.adoptions.is_empty())
     }
 
     async fn release(mut self) {
@@ -228,34 +247,29 @@ impl Holds {
 
 async fn adopt_with_retry(
     client: Client,
-    lock: Lock,
+    lock: LockRef,
+    kind: Option<LockKind>,
+    id: HoldId,
     lease: LeaseMode,
-    protection: Protection,
 ) -> Result<Adopted, Error> {
     static REPORTED: Once = Once::new();
-    // A RedLock restores no hold, and does without some servers.
-    let is_needed = protection == Protection::Full;
     let adopt = async || {
-        let kind = if lock.is_permit {
-            LockKind::Permits
-        } else {
+        let kind = match kind {
+            Some(kind) => kind,
             // A key that the server has lost may return as any kind.
-            detect_kind(&client, &lock.lock)
-                .await?
-                .ok_or(Loss::Removed)?
+            None => detect_kind(&client, &lock).await?.ok_or(Loss::Removed)?,
         };
-        adopt_as(&client, &lock.lock.name, kind, lock.hold.clone(), lease).await
+        adopt_as(&client, &lock.name, kind, id.clone(), lease).await
     };
     loop {
         match adopt().await {
             // `run` either restores the hold, or kills this process.
-            Err(Error::Lost(_)) if is_needed => {}
-            Err(error) if error.is_retryable() && is_needed => REPORTED.call_once(|| {
+            Err(Error::Lost(_)) => {}
+            Err(error) if error.is_retryable() => REPORTED.call_once(|| {
                 print_stderr(&format!(
                     "the command has exited; waiting until another process can keep the lock: {error}"
                 ));
             }),
-            Err(error) if error.is_retryable() => {}
             result => return result.map(|guard| Adopted(Some(guard))),
         }
         sleep(RETRY_DELAY).await;
@@ -264,8 +278,9 @@ async fn adopt_with_retry(
 
 /// The background processes, and the holds that they rely on.
 struct Job<'a> {
-    holds: &'a mut Holds,
+    holds: &'a Holds,
     lease: Lease,
+    red_lock_ids: Option<RedLockIds>,
     names: String,
     /// Only its first cause is reported.
     termination: Once,
@@ -292,8 +307,10 @@ impl Job<'_> {
                     if self.lease.loss().is_some() {
                         supervisor.terminate();
                     }
+                    if let Some(ids) = self.red_lock_ids.as_ref().filter(|_| has_run_exited) {
+                        self.holds.guards().for_each(|guard| ids.publish(guard));
+                    }
                 }
-                _ = self.holds.adopt_next() => {}
                 _ = run.read_u8(), if !has_run_exited => has_run_exited = true,
                 signal = signals.receive() => if is_forwarded(signal.number) {
                     supervisor.forward(signal.number);

@@ -9,6 +9,7 @@ mod held_locks;
 pub(super) mod keeper;
 pub(super) mod orphaned_locks;
 mod predecessor;
+mod red_lock_ids;
 mod scheduled_run;
 
 use std::time::Duration;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{DURABLE, Proxy, Server};
 
-use crate::support::{Fixture, Process, ProcessOutput, SHORT_TTL, alive, eventually, kill};
+use crate::support::{self, Fixture, Process, ProcessOutput, SHORT_TTL, alive, eventually, kill};
 
 /// Leaves a worker that runs until the file `go` exists, and exits with 3.
 const SCRIPT: &str =
@@ -205,6 +205,39 @@ async fn a_worker_keeps_a_red_lock_while_a_minority_is_down() {
     assert_eq!(rival.code, 75, "{rival:?}");
     assert!(alive(&worker));
     finish(&fixture, &urls);
+}
+
+#[test]
+fn a_worker_keeps_a_red_lock_that_each_server_loses_in_turn() {
+    let (fixture, dirs) = (
+        Fixture::local(),
+        [(); 3].map(|()| tempfile::tempdir().unwrap()),
+    );
+    let servers = dirs
+        .each_ref()
+        .map(|dir| support::Server::launch(&|server| server.args(DURABLE).current_dir(dir)));
+    let urls = servers.each_ref().map(|it| format!("--url={}", it.url()));
+    let urls = urls.each_ref().map(String::as_str);
+    let worker = start(&fixture, &[&urls, SHORT_TTL].concat());
+    let keeper = fixture.exec(&["status", "job", "--json", urls[0]]).stdout;
+    let keeper = &serde_json::from_str::<serde_json::Value>(&keeper).unwrap()["holders"][0]["pid"];
+    let has_lock = |server: &support::Server| server.command("EXISTS job") == ":1\r\n";
+    for server in &servers {
+        server.command("DEL job");
+        eventually("the keeper to acquire the server", || has_lock(server));
+    }
+    let rival = fixture
+        .run(&[&urls[..], &["-w", "4s"]].concat(), "true")
+        .wait();
+    assert_eq!(rival.code, 75, "{rival:?}");
+    assert!(alive(&worker));
+
+    // The helpers know the new holds.
+    for server in &servers {
+        server.command("PEXPIRE job 3600000");
+    }
+    kill("KILL", &keeper.to_string());
+    eventually("the release", || !servers.iter().any(has_lock));
 }
 
 #[test]

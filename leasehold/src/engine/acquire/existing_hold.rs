@@ -59,6 +59,7 @@ async fn watch_verified(
     let shared = &engine.shared;
     let mut spec = HoldSpec::new(request.kind, &request.name, id, request.term);
     spec.settings.metric_label = request.settings.metric_label;
+    spec.settings.is_vote = request.settings.is_vote;
     // Recovery releases the hold of a predecessor only once this client has died too.
     spec.needs_custody = shared.store.has_recovery_files()
         && !engine.is_successor

@@ -5,6 +5,7 @@
 //! to acquire the lock on the remaining servers.
 
 mod acquire;
+mod adopt;
 mod distinct;
 mod driver;
 mod fan_out;
@@ -18,6 +19,7 @@ mod vote;
 mod voting;
 
 pub(crate) use acquire::acquire;
+pub(crate) use adopt::adopt;
 pub(crate) use fan_out::query;
 pub(crate) use inspect::inspect;
 pub(crate) use maintain::QuorumHold;

@@ -1,0 +1,93 @@
+//! Takes over a RedLock from another process, whose clients the nodes continue.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+
+use futures_util::FutureExt;
+
+use super::maintain::QuorumHold;
+use super::node::{Node, Nodes};
+use super::vote::{Vote, VoteState};
+use crate::engine::acquire::existing_hold;
+use crate::error::{Answer, Error, Loss, Result};
+use crate::model::{Backoff, ClientId, HoldId, Token};
+
+/// The adoptions until a majority has succeeded. Dropping this releases nothing, because the other process may
+/// still rely on the holds.
+struct Adoptions(Vec<VoteState>);
+
+impl Drop for Adoptions {
+    fn drop(&mut self) {
+        for state in &self.0 {
+            if let VoteState::Voted(Vote {
+                hold: Some(hold), ..
+            }) = state
+            {
+                hold.forget();
+            }
+        }
+    }
+}
+
+/// Waits until a majority of the `holds` has been adopted, even through an outage.
+pub(crate) async fn adopt(
+    nodes: &Arc<Nodes>,
+    holds: &[HoldId],
+    token: Option<Token>,
+) -> Result<Arc<QuorumHold>> {
+    let start = |node: &Arc<Node>| {
+        let own = holds
+            .iter()
+            .find(|it| ClientId::of(it) == Some(node.engine.id()));
+        VoteState::Pending(Box::pin(adopt_vote(Arc::clone(node), own.cloned())))
+    };
+    let mut adoptions = Adoptions(nodes.all.iter().map(start).collect());
+    poll_fn(|context| {
+        let (mut adopted, mut pending) = (0, 0);
+        for state in &mut adoptions.0 {
+            if let VoteState::Pending(vote) = state
+                && let Poll::Ready(next) = vote.poll_unpin(context)
+            {
+                *state = next;
+            }
+            match state {
+                VoteState::Pending(_) => pending += 1,
+                VoteState::Voted(vote) => adopted += usize::from(vote.hold.is_some()),
+            }
+        }
+        if adopted >= nodes.quorum() {
+            let states = std::mem::take(&mut adoptions.0);
+            Poll::Ready(Ok(QuorumHold::start(nodes, states, token)))
+        } else if adopted + pending >= nodes.quorum() {
+            Poll::Pending
+        } else {
+            Poll::Ready(Err(Error::lost(
+                Some(Loss::Removed),
+                "too few servers have confirmed the holds of the RedLock",
+            )))
+        }
+    })
+    .await
+}
+
+/// An adopted hold needs no quarantine, because its lock has been held since the server granted it.
+async fn adopt_vote(node: Arc<Node>, id: Option<HoldId>) -> VoteState {
+    let voted = |answer, hold| VoteState::Voted(Vote { answer, hold });
+    let Some(id) = id else {
+        return voted(Answer::Busy, None);
+    };
+    loop {
+        match existing_hold::adopt(&node.engine, &node.request, id.clone()).await {
+            Ok(hold) => return voted(Answer::Given, Some(hold)),
+            Err(error) if error.is_retryable() => {
+                node.engine
+                    .shared
+                    .clock
+                    .sleep(Backoff::MAX_RETRY_DELAY)
+                    .await;
+            }
+            Err(error) => return voted(Answer::Failed(error), None),
+        }
+    }
+}
