@@ -1,6 +1,6 @@
 -- Sets or changes the total number of permits of a semaphore, and notifies the waiters.
 -- Not idempotent, except in the mode `all`. The semaphore loses any TTL, because nobody could restore this total.
--- Only `more` without a size keeps it, as Redisson does.
+-- Only `more` without a size keeps it, because the user may have set that TTL.
 -- KEYS[1]  the available count
 -- KEYS[2]  the acquired permits
 -- ARGV[1]  new: set it if the semaphore is missing | all: set it | more: add to it
