@@ -291,6 +291,22 @@ fn only_a_signal_makes_the_interrupted_code_resume_a_run() {
 }
 
 #[test]
+fn the_period_of_an_interrupted_run_is_shown_as_due_until_it_is_resumed() {
+    let fixture = &Fixture::redis();
+    let options = [ONCE, &["--interrupted-code", "9"]].concat();
+    let mut run = fixture.run(&options, &format!("trap 'exit 9' TERM; {UNTIL_GO}"));
+    fixture.wait_for_file("pid");
+    run.signal("TERM");
+    assert_eq!(run.wait().code, 9);
+    for state in ["job: due until ", "job: claimed until "] {
+        let shown = fixture.exec(&["job", "job"]).stdout;
+        assert!(shown.starts_with(state), "{shown}");
+        let code = if state.contains("due") { 0 } else { 75 };
+        assert_run(fixture, &options, "true", code);
+    }
+}
+
+#[test]
 fn a_signal_during_an_outage_does_not_wait_for_the_lease() {
     let fixture = Fixture::redis();
     let mut run = fixture.run(&[TWICE, &["--ttl", "1h"]].concat(), UNTIL_GO);

@@ -144,6 +144,23 @@ fn a_foreign_lock_is_not_replaced_and_the_lost_guard_delays_the_others() {
 }
 
 #[test]
+fn a_lost_guard_that_is_never_dropped_delays_the_others_for_30_seconds() {
+    simulate(async {
+        let server = Server::start("").await;
+        let holder = App::connect(Client::builder().ttl(secs(100)), &server.url()).await;
+        let guard = lock(&holder, "lock:x").await;
+        let silence = holder.impair(Effect::Silence);
+        restart(server, millis(10)).await;
+        let foreign = "00000000-0000-4000-8000-000000000000:1";
+        let () = server.query(&["HSET", "lock:x", foreign, "1"]).await;
+        drop(silence);
+        guard.lost().await;
+        let pause = time_to_lock(&connect(server).await).await;
+        assert!((secs(29)..secs(31)).contains(&pause), "{pause:?}");
+    });
+}
+
+#[test]
 fn a_force_unlock_is_not_undone_by_a_later_flush() {
     simulate(async {
         let server = Server::start("").await;

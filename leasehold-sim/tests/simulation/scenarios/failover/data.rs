@@ -5,9 +5,10 @@ use leasehold_sim::{Client, JobOutcome, RunOutcome};
 
 use super::{LOCK, Shard, assert_at_most, lock, on_topologies, time_to_lock};
 use crate::scenarios::support::{App, millis, secs};
-use crate::world::deployment::Topology;
-use crate::world::link::Effect;
+use crate::world::deployment::{Topology, follow};
+use crate::world::link::{Effect, Scope};
 use crate::world::runner::simulate;
+use crate::world::server::Server;
 use crate::world::wire;
 
 const COUNTER: &str = "counter:{x}";
@@ -156,6 +157,41 @@ fn writes_wait_again_once_a_long_lag_has_ended() {
         time_to_add(&app).await;
         let reader = crash_with(&shard, &app).await;
         assert_eq!(reader.client.counter(COUNTER).load().await.unwrap(), 3);
+    });
+}
+
+#[test]
+fn writes_skip_a_replica_that_keeps_lagging_for_a_minute_at_a_time() {
+    simulate(async {
+        let shard = Shard::start(Topology::HostList, 1).await;
+        let app = shard.connect().await;
+        let _lag = shard.impair_replication(Effect::Delay(secs(5)));
+        sleep(secs(8)).await;
+        let mut delayed_at = vec![];
+        for _ in 0..150 {
+            if time_to_add(&app).await > secs(1) {
+                delayed_at.push(now());
+            }
+            sleep(secs(1)).await;
+        }
+        assert_eq!(delayed_at.len(), 3, "{delayed_at:?}");
+        let gap = delayed_at[1] - delayed_at[0];
+        assert!((secs(60)..secs(65)).contains(&gap), "{gap:?}");
+    });
+}
+
+#[test]
+fn a_client_without_locks_notices_the_first_replica_within_a_minute() {
+    simulate(async {
+        let (master, replica) = (Server::start("").await, Server::start_unused("").await);
+        let app = App::connect(Client::builder(), &master.url()).await;
+        time_to_add(&app).await;
+        follow(replica, master).await;
+        sleep(secs(60)).await;
+        let link = Scope::Between(master.port, replica.port);
+        let _lag = wire::impair(link, Effect::Delay(secs(1)));
+        time_to_add(&app).await;
+        assert_eq!(replica.query::<u32>(&["GET", COUNTER]).await, 2);
     });
 }
 
