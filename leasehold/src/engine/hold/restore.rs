@@ -190,7 +190,7 @@ impl Restorer {
             if let Some(hold) = missing.as_ref().unwrap_or(batch).first()
                 && let Some(grace) = store.grace().filter(|_| restore.is_in_pause())
             {
-                grace.on_restore_needed(hold.name());
+                grace.on_restore_needed(hold.name(), hold.remaining());
             }
             missing
         });

@@ -184,18 +184,20 @@ impl Member {
         is_first
     }
 
-    /// Records that a closed era of any master has to restore a hold which this one serves, or soon will.
+    /// Records that the check of a closed era may have to restore a hold with this `lease`, which this master
+    /// serves or imports.
     ///
-    /// Unless this master's own check is restoring, its era must end too.
-    pub(crate) fn on_restore_needed(&mut self) {
+    /// Unless that is its own check, its era must end too.
+    pub(crate) fn on_restore_needed(&mut self, lease: Duration, now: Timestamp) {
         if !self.checks.running.is_some_and(Restore::is_in_pause) {
+            self.on_request(lease, now);
             self.checks.era = Some(UNKNOWN_ERA.into());
             self.checks.ends_era = true;
             self.repeat_reading();
         }
     }
 
-    /// Returns `true` if the next reading ends the era, whose check must then give way to that of the next.
+    /// Returns `true` if the next reading ends the era. That cancels the running check.
     pub(crate) fn ends_era(&self) -> bool {
         self.checks.ends_era
     }

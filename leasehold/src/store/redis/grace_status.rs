@@ -54,9 +54,9 @@ impl GraceStatus<'_> {
     }
 
     /// Closes every master that may serve the lock `name`, until the client has restored it.
-    pub(crate) fn on_restore_needed(self, name: &Name) {
+    pub(crate) fn on_restore_needed(self, name: &Name, lease: Duration) {
         for roster in self.rosters_of(name) {
-            roster.on_restore_needed();
+            roster.on_restore_needed(lease);
         }
     }
 

@@ -14,10 +14,10 @@ use crate::world::wire;
 const LOCK: &str = "lock";
 
 /// Returns the cluster, the master of [`LOCK`], a holder and a rival. Both masters have an open era.
-async fn start() -> (Deployment, Server, App, App) {
+async fn start(key_tracking: bool) -> (Deployment, Server, App, App) {
     let servers = Deployment::with_shards(2, Topology::Cluster, "").await;
     let url = &servers.urls()[0];
-    let holder = App::connect(Client::builder(), url).await;
+    let holder = App::connect(Client::builder().key_tracking(key_tracking), url).await;
     let rival = App::connect(Client::builder(), url).await;
     for index in 0..8 {
         drop(lock(&rival, &format!("unused:{index}")).await);
@@ -51,39 +51,45 @@ async fn assert_survives(
 
 #[test]
 fn a_read_lock_survives_a_flush_in_an_open_migration() {
-    simulate(async {
-        let (servers, source, holder, rival) = start().await;
-        let guard = holder.client.rw_lock(LOCK).read().await.unwrap();
-        let take = async { rival.client.rw_lock(LOCK).write().await.unwrap() };
-        assert_survives((&servers, source), (guard.lease(), guard), take).await;
-    });
+    for key_tracking in [true, false] {
+        simulate(async move {
+            let (servers, source, holder, rival) = start(key_tracking).await;
+            let guard = holder.client.rw_lock(LOCK).read().await.unwrap();
+            let take = async { rival.client.rw_lock(LOCK).write().await.unwrap() };
+            assert_survives((&servers, source), (guard.lease(), guard), take).await;
+        });
+    }
 }
 
 #[test]
 fn a_permit_survives_a_flush_in_an_open_migration() {
-    simulate(async {
-        let (servers, source, holder, rival) = start().await;
-        let semaphore = |app: &App| app.client.permit_semaphore(LOCK).size(1);
-        let guard = semaphore(&holder).acquire().await.unwrap();
-        let take = async { semaphore(&rival).acquire().await.unwrap() };
-        assert_survives((&servers, source), (guard.lease(), guard), take).await;
-    });
+    for key_tracking in [true, false] {
+        simulate(async move {
+            let (servers, source, holder, rival) = start(key_tracking).await;
+            let semaphore = |app: &App| app.client.permit_semaphore(LOCK).size(1);
+            let guard = semaphore(&holder).acquire().await.unwrap();
+            let take = async { semaphore(&rival).acquire().await.unwrap() };
+            assert_survives((&servers, source), (guard.lease(), guard), take).await;
+        });
+    }
 }
 
 #[test]
 fn a_mutex_survives_a_flush_in_an_open_migration() {
-    simulate(async {
-        let (servers, source, holder, rival) = start().await;
-        let guard = lock(&holder, LOCK).await;
-        let take = lock(&rival, LOCK);
-        assert_survives((&servers, source), (guard.lease(), guard), take).await;
-    });
+    for key_tracking in [true, false] {
+        simulate(async move {
+            let (servers, source, holder, rival) = start(key_tracking).await;
+            let guard = lock(&holder, LOCK).await;
+            let take = lock(&rival, LOCK);
+            assert_survives((&servers, source), (guard.lease(), guard), take).await;
+        });
+    }
 }
 
 #[test]
 fn a_check_closes_the_master_that_has_got_the_slot_since_the_flush() {
     simulate(async {
-        let (servers, source, holder, rival) = start().await;
+        let (servers, source, holder, rival) = start(true).await;
         let guard = lock(&holder, LOCK).await;
         sleep(secs(2)).await;
         let _slow = wire::impair(

@@ -388,11 +388,13 @@ impl Roster {
             .is_some_and(Member::is_checking)
     }
 
-    /// Closes this master until the client has restored a hold that another one has lost.
-    pub(super) fn on_restore_needed(&self) {
-        if let Some(member) = &mut self.state.lock().member {
-            member.on_restore_needed();
-        }
+    /// Keeps this master closed until the client has restored a hold with this `lease`.
+    pub(super) fn on_restore_needed(&self, lease: Duration) {
+        let now = Clock::Boot.now();
+        self.state
+            .lock()
+            .activate(now)
+            .on_restore_needed(lease, now);
         self.wanted.notify_one();
         self.changed.send_replace(());
     }

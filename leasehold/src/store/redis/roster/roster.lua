@@ -1,5 +1,5 @@
 -- Records a client in the roster of this master, and starts or opens an era.
--- Idempotent, except that a repeated note is stored twice.
+-- Idempotent, except that a repeated note is stored twice, and that an `ends` of ? can end a further era.
 -- Its first write is a deletion, which a replica rejects. A server at maxmemory accepts it, and
 -- every later write of the same script.
 -- KEYS[1]  the roster
