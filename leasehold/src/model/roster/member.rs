@@ -214,11 +214,13 @@ impl Member {
         self.is_reading_wanted |= self.asked_at.is_none_or(|at| at < after);
     }
 
-    /// Returns `true` if a reading should have been answered by now.
+    /// Returns when the next reading should have been answered.
+    pub(crate) fn overdue_at(&self) -> Option<Timestamp> {
+        Some(self.latest.as_ref()?.sent_at.after(FLOOR))
+    }
+
     pub(crate) fn is_overdue(&self, now: Timestamp) -> bool {
-        self.latest
-            .as_ref()
-            .is_some_and(|it| now >= it.sent_at.after(FLOOR))
+        self.overdue_at().is_some_and(|at| now >= at)
     }
 
     pub(crate) fn repeat_reading(&mut self) {

@@ -346,6 +346,12 @@ fn a_holder_follows_a_name_in_time_although_the_old_address_is_silent() {
             let holder = App::connect(Client::builder(), "redis://locks.test").await;
             let guard = lock(&holder, "lock:x").await;
             old.set_paused(true);
+            // The silence of this request begins before that of the next reading.
+            let mutex = holder.client.mutex("lock:x");
+            holder.host.spawn(async move {
+                sleep(millis(900)).await;
+                let _ = mutex.is_locked().await;
+            });
             sleep(millis(300) + millis(600) * offset).await;
             dns::set_name("locks.test", &[new.port]);
             assert!(is_busy(&connect(new).await, "lock:x").await, "{offset}");

@@ -144,10 +144,12 @@ impl Roster {
             .await;
     }
 
-    /// Returns `true` if the master should have answered a reading by now.
-    pub(in crate::store::redis) fn is_overdue(&self) -> bool {
-        let (state, now) = (&mut *self.state.lock(), Clock::Boot.now());
-        state.member(now).is_some_and(|it| it.is_overdue(now))
+    /// Waits until the master should have answered a reading. Returns `true` if it has not.
+    pub(in crate::store::redis) async fn misses_reading(&self) -> bool {
+        let due = || self.state.lock().member(Clock::Boot.now())?.overdue_at();
+        let Some(at) = due() else { return false };
+        Clock::Boot.sleep_until(at).await;
+        due() == Some(at)
     }
 
     /// Returns the replication IDs of the master and of its predecessor, if a reading has shown them.

@@ -135,12 +135,13 @@ impl Search<'_> {
                 roster.follows_url().await;
                 let silence = &self.session.connection.handle.silence;
                 silence.lasts(READING_INTERVAL).await;
+                roster.misses_reading().await
             };
             // Each round replaces the last, which may be waiting for an address that the name has left.
             tokio::select! {
                 biased;
                 Some(dialled) = self.probe_all(roster), if is_silent => return dialled,
-                () = silence => is_silent = roster.is_overdue(),
+                is_overdue = silence => is_silent = is_overdue,
             }
         }
     }
