@@ -113,7 +113,7 @@ pub fn with_client_id(
 ///
 /// # Errors
 ///
-/// Returns [`Error::Lost`] if too few servers have the holds.
+/// Returns the error of one server if too few of them confirm the holds.
 pub async fn adopt_red_lock(
     lock: &RedLock,
     holds: &[HoldId],

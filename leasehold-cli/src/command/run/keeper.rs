@@ -152,7 +152,7 @@ fn names(input: &Input<StoreConfig>) -> String {
     quoted(&Vec::from_iter(names), " and ")
 }
 
-/// The holds on all servers. Dropping this leaves them in the store.
+/// The holds of `run`. Dropping this leaves them in the store.
 struct Holds {
     clients: Vec<Client>,
     adoptions: JoinSet<Result<Adopted, Error>>,

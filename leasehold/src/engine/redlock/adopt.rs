@@ -17,6 +17,20 @@ use crate::model::{Backoff, ClientId, HoldId, Token};
 /// still rely on the holds.
 struct Adoptions(Vec<VoteState>);
 
+impl Adoptions {
+    /// Returns why one of the holds was not adopted.
+    fn failure(&self) -> Error {
+        let error = self.0.iter().find_map(|state| match state {
+            VoteState::Voted(Vote {
+                answer: Answer::Failed(error),
+                ..
+            }) => Some(error.clone()),
+            _ => None,
+        });
+        error.unwrap_or_else(|| Loss::Removed.into())
+    }
+}
+
 impl Drop for Adoptions {
     fn drop(&mut self) {
         for state in &self.0 {
@@ -62,10 +76,7 @@ pub(crate) async fn adopt(
         } else if adopted + pending >= nodes.quorum() {
             Poll::Pending
         } else {
-            Poll::Ready(Err(Error::lost(
-                Some(Loss::Removed),
-                "too few servers have confirmed the holds of the RedLock",
-            )))
+            Poll::Ready(Err(adoptions.failure()))
         }
     })
     .await
