@@ -113,6 +113,7 @@ pub(super) async fn claim(client: &Client, name: &str) -> Option<Claim> {
     })
 }
 
+/// A failed run can leave its period due too, but only its hosts know their number of attempts.
 fn leaves_period_due(run: &JobRun) -> bool {
     run.is_unstarted() || run.outcome == Some(RunOutcome::Interrupted)
 }

@@ -72,7 +72,7 @@ pub struct PauseReading {
     pub has_started: bool,
     /// The master waits for holders to restore their locks, which can end early.
     pub is_restore: bool,
-    /// Identifies the roster's era, or else the server's process, and tells whether an era is open.
+    /// Identifies the roster's era, or else the server's process. The flag is set for an open era.
     pub(crate) era: Option<(u64, bool)>,
 }
 
