@@ -407,3 +407,20 @@ fn a_huge_foreign_value_delays_no_renewal() {
         });
     }
 }
+
+#[test]
+fn a_long_round_trip_causes_no_dial() {
+    simulate(async {
+        let server = Server::start("").await;
+        let app = App::connect(Client::builder(), &server.url()).await;
+        let guard = app.client.mutex("lock:x").lock().await.unwrap();
+        sleep(secs(2)).await;
+        let _link = app.impair(Effect::Delay(millis(1500)));
+        // The change itself looks like a silence.
+        sleep(secs(10)).await;
+        let opened = app.connections_opened();
+        sleep(secs(60)).await;
+        assert_eq!(app.connections_opened(), opened);
+        guard.release().await.unwrap();
+    });
+}

@@ -214,13 +214,15 @@ impl Member {
         self.is_reading_wanted |= self.asked_at.is_none_or(|at| at < after);
     }
 
-    /// Returns when the next reading should have been answered.
-    pub(crate) fn overdue_at(&self) -> Option<Timestamp> {
-        Some(self.latest.as_ref()?.sent_at.after(FLOOR))
+    /// Returns `true` if a reading should have been answered by now.
+    pub(crate) fn is_overdue(&self, now: Timestamp) -> bool {
+        self.latest
+            .as_ref()
+            .is_some_and(|it| now > it.sent_at.after(FLOOR))
     }
 
-    pub(crate) fn is_overdue(&self, now: Timestamp) -> bool {
-        self.overdue_at().is_some_and(|at| now >= at)
+    pub(crate) fn answered_at(&self) -> Option<Timestamp> {
+        Some(self.latest.as_ref()?.received_at)
     }
 
     pub(crate) fn repeat_reading(&mut self) {

@@ -13,7 +13,6 @@ use crate::scenarios::support::{millis, secs};
 use crate::world::deployment::{Topology, follow};
 use crate::world::link::Effect;
 use crate::world::runner::simulate;
-use crate::world::server::Server;
 use crate::world::wire;
 
 on_topologies!(an_unreplicated_lock_stays_held);
@@ -53,7 +52,7 @@ fn an_unreplicated_lock_has_two_holders_without_the_protection() {
     });
 }
 
-on_topologies!(clients_leave_a_silent_master_that_is_replaced_at_once: host_list = HostList, endpoint = MovingAddress);
+on_topologies!(clients_leave_a_silent_master_that_is_replaced_at_once: endpoint = MovingAddress);
 async fn clients_leave_a_silent_master_that_is_replaced_at_once(
     topology: Topology,
     replicas: usize,
@@ -70,19 +69,18 @@ async fn clients_leave_a_silent_master_that_is_replaced_at_once(
 }
 
 #[test]
-fn a_brief_silence_leads_no_client_to_an_unrelated_master_of_its_list() {
+fn a_brief_silence_leads_no_client_to_a_detached_replica_of_its_list() {
     simulate(async {
         let shard = Shard::start(Topology::HostList, 1).await;
-        let holder = shard.connect().await;
+        let (holder, rival) = (shard.connect().await, shard.connect().await);
         let guard = lock(&holder, LOCK).await;
-        shard.replicas[0].kill();
-        let stranger = Server::start_unused("").await;
-        wire::route(shard.replicas[0].port, stranger.port);
+        shard.servers.promote_alone(shard.replicas[0]).await;
+        sleep(secs(6)).await;
         shard.master.set_paused(true);
         sleep(millis(3500)).await;
         shard.master.set_paused(false);
-        sleep(secs(20)).await;
-        assert!(!stranger.has_key(LOCK).await);
+        sleep(secs(40)).await;
+        assert!(is_busy(&rival, LOCK).await);
         guard.release().await.unwrap();
     });
 }

@@ -144,17 +144,18 @@ impl Roster {
             .await;
     }
 
-    /// Waits until the master should have answered a reading. Returns `true` if it has not.
+    /// Waits until the latest reply to a reading is as old as the floor. Returns `true` if none has followed it.
     pub(in crate::store::redis) async fn misses_reading(&self) -> bool {
-        let due = || self.state.lock().member(Clock::Boot.now())?.overdue_at();
-        let Some(at) = due() else { return false };
-        Clock::Boot.sleep_until(at).await;
-        due() == Some(at)
+        let latest = || self.state.lock().member(Clock::Boot.now())?.answered_at();
+        let Some(at) = latest() else { return false };
+        Clock::Boot.sleep_until(at.after(FLOOR)).await;
+        latest() == Some(at)
     }
 
-    /// Returns the replication IDs of the master and of its predecessor, if a reading has shown them.
-    pub(in crate::store::redis) fn history(&self) -> Option<[String; 2]> {
-        Some(self.state.lock().server.history.clone()).filter(|[id, _]| !id.is_empty())
+    /// Returns `true` if a reading has shown that neither the master nor its predecessor has this replication ID.
+    pub(in crate::store::redis) fn is_other_master(&self, id: &str) -> bool {
+        let [own, predecessor] = &self.state.lock().server.history;
+        !own.is_empty() && own != id && predecessor != id
     }
 
     /// Continues the activity of the client on the cluster master that has replaced the one of `old`.

@@ -4,7 +4,6 @@ use std::future::pending;
 use std::sync::Arc;
 
 use futures_util::future::join;
-use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::watch;
 
 use crate::model::roster::{FLOOR, READING_INTERVAL};
@@ -41,7 +40,8 @@ enum Doubt {
 /// The master that a host leads to.
 enum Found {
     Successor(Dialled),
-    NoSuccessor,
+    /// The connected one or its predecessor, as far as the client can tell.
+    Same,
 }
 
 #[derive(Clone)]
@@ -109,21 +109,16 @@ impl Search<'_> {
         loop {
             roster.needs_dial().await;
             let asked_at = Clock::Boot.now();
-            let hosts = self.candidates.borrow().clone();
-            if let Some(host) = hosts.into_iter().find(|host| host.is_at(self.server)) {
-                match self.probe(host, roster).await {
-                    Some(Found::Successor(dialled)) => return dialled,
-                    Some(Found::NoSuccessor) => {
-                        roster.on_evidence(&self.session.connection.server, asked_at);
-                    }
-                    None => {}
-                }
+            match self.probe(roster).await {
+                Some(Found::Successor(dialled)) => return dialled,
+                Some(Found::Same) => roster.on_evidence(&self.session.connection.server, asked_at),
+                None => {}
             }
             Clock::Boot.sleep_until(asked_at.after(FLOOR)).await;
         }
     }
 
-    /// Checks where the hosts lead while an active client's master is silent. The floor of a new master would
+    /// Checks where the address leads while an active client's master is silent. The floor of a new master would
     /// otherwise end before the connection does.
     async fn dial_beside_silence(&self) -> Dialled {
         let Some(roster) = &self.session.roster else {
@@ -140,44 +135,32 @@ impl Search<'_> {
             // Each round replaces the last, which may be waiting for an address that the name has left.
             tokio::select! {
                 biased;
-                Some(dialled) = self.probe_all(roster), if is_silent => return dialled,
+                Some(Found::Successor(dialled)) = self.probe(roster), if is_silent => return dialled,
                 is_overdue = silence => is_silent = is_overdue,
             }
         }
     }
 
-    async fn probe_all(&self, roster: &Roster) -> Option<Dialled> {
+    /// Dials the connected host with a new lookup. Returns `None` if that leads to no master.
+    async fn probe(&self, roster: &Roster) -> Option<Found> {
         let hosts = self.candidates.borrow().clone();
-        let probes = hosts.into_iter().map(|host| self.probe(host, roster));
-        let mut probes = FuturesUnordered::from_iter(probes);
-        loop {
-            if let Some(Found::Successor(dialled)) = probes.next().await? {
-                return Some(dialled);
-            }
-        }
-    }
-
-    /// Dials `host` with a new lookup. Returns `None` if that leads to no master.
-    async fn probe(&self, host: Arc<Endpoint>, roster: &Roster) -> Option<Found> {
-        let new = dial_unique(&[Arc::new(host.without_history())])
+        let endpoint = hosts.into_iter().find(|host| host.is_at(self.server))?;
+        let new = dial_unique(&[Arc::new(endpoint.without_history())])
             .await
             .ok()?;
-        let info = cmd(&["INFO", "replication"]);
-        let mut info = info_fields(&new.connection.handle.send(&info).await.ok()?);
-        let (id, previous) = (info.remove("master_replid"), info.remove("master_replid2"));
-        let is_successor = roster.history().is_some_and(|history| {
-            // A stale name must not lead the client back to a replaced master. Another host may be any old master.
-            id.is_some_and(|id| !history.contains(&id))
-                && (host.is_at(self.server) || previous.as_ref() == Some(&history[0]))
-        });
-        if !is_successor {
-            return Some(Found::NoSuccessor);
+        let info = new
+            .connection
+            .handle
+            .send(&cmd(&["INFO", "replication"]))
+            .await
+            .ok()?;
+        // A stale name must not lead the client back to a replaced master.
+        let id = info_fields(&info).remove("master_replid");
+        if !id.is_some_and(|id| roster.is_other_master(&id)) {
+            return Some(Found::Same);
         }
-        host.adopt_history(&new.endpoint);
-        Some(Found::Successor(Dialled {
-            endpoint: host,
-            ..new
-        }))
+        endpoint.adopt_history(&new.endpoint);
+        Some(Found::Successor(Dialled { endpoint, ..new }))
     }
 
     /// `run_id` is that of the connected master.
