@@ -61,7 +61,7 @@ struct Checks {
     has_evicted_lock: bool,
     /// Each reading that was sent until this time has had its check, and has ended no era.
     settled_at: Option<Timestamp>,
-    /// When a check has last ended that has restored a hold.
+    /// When a check has last ended before which a hold may have been restored.
     restored_at: Option<Timestamp>,
     /// When a check has last ended that could have restored any hold.
     recovered_at: Option<Timestamp>,
@@ -426,7 +426,9 @@ impl Member {
             .is_some_and(Taken::may_have_evicted_locks);
         let checks = &mut self.checks;
         checks.running = None;
-        if found.has_restored {
+        // The check of another master can restore an inherited hold here.
+        let is_inherited = checks.era.as_deref() == Some(UNKNOWN_ERA);
+        if found.has_restored || (is_inherited && check.restore.is_in_pause()) {
             checks.restored_at = Some(now);
         }
         let was_missing = found.has_missing || found.has_restored;

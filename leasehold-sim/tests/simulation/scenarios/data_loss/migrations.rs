@@ -108,3 +108,28 @@ fn a_check_closes_the_master_that_has_got_the_slot_since_the_flush() {
         assert!(now() - started < USUAL_PAUSE);
     });
 }
+
+#[test]
+fn a_renewal_at_the_end_of_a_migration_misses_no_restore() {
+    for offset in (0..250).step_by(25) {
+        simulate(async move {
+            let (servers, source, holder, _rival) = start(true).await;
+            let rw_lock = |name| {
+                holder
+                    .client
+                    .rw_lock(&format!("{{{LOCK}}}:{name}"))
+                    .ttl(secs(12))
+            };
+            let reader = rw_lock("r").read().await.unwrap();
+            let writer = rw_lock("w").write().await.unwrap();
+            let _slow = holder.impair(Effect::Delay(millis(20)));
+            let flush = async {
+                sleep(secs(1)).await;
+                Loss::FlushAll.inject(source).await;
+            };
+            tokio::join!(servers.migrate(LOCK, secs(4) + millis(offset)), flush);
+            sleep(secs(20)).await;
+            assert!(reader.is_held() && writer.is_held(), "{offset} ms");
+        });
+    }
+}
