@@ -97,7 +97,7 @@ impl Search<'_> {
             dialled = self.dial_after_doubts(Hosts::Same, &run_id, doubts.clone()) => dialled,
             dialled = self.dial_after_doubts(Hosts::Others, &run_id, doubts), if may_leave_host => dialled,
             dialled = self.dial_for_roster() => dialled,
-            dialled = self.dial_beside_silence(), if !self.session.follows_acknowledgments => dialled,
+            dialled = self.dial_beside_silence(), if self.server.failover.replicas == 0 => dialled,
         }
     }
 
