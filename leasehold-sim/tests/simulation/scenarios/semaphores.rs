@@ -148,7 +148,7 @@ fn clients_with_long_round_trips_use_the_permits() {
         near_clients: 24,
         round_trip: millis(20),
         hold: millis(60),
-        run: secs(6),
+        run: secs(12),
         min_use: 0.88,
         ..CROWDED
     }
