@@ -489,6 +489,8 @@ pub(crate) enum Command {
     /// a success. Exits with 1 if the job has never run or, with --max-age, has not succeeded
     /// recently. `ls --jobs` lists all jobs.
     ///
+    /// A period is "due" if its run was interrupted or could not start. The next `run` repeats it.
+    ///
     /// CMD has succeeded if it exited with 0. It has failed if it exited otherwise, could not start
     /// or exceeded --max-hold.
     #[command(after_long_help = examples::JOB)]
