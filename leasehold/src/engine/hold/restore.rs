@@ -187,7 +187,8 @@ impl Restorer {
         let searches = batches.iter().map(async |(kind, batch)| {
             let missing = self.find_missing(*kind, batch, may_follow_restart).await;
             // The slot may be moving to a master that has lost nothing. A batch has only one slot.
-            if let Some(hold) = missing.as_ref().unwrap_or(batch).first()
+            let unconfirmed = missing.as_ref().unwrap_or(batch).iter();
+            if let Some(hold) = unconfirmed.max_by_key(|hold| hold.remaining())
                 && let Some(grace) = store.grace().filter(|_| restore.is_in_pause())
             {
                 grace.on_restore_needed(hold.name(), hold.remaining());

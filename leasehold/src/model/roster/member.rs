@@ -61,7 +61,7 @@ struct Checks {
     has_evicted_lock: bool,
     /// Each reading that was sent until this time has had its check, and has ended no era.
     settled_at: Option<Timestamp>,
-    /// When a check has last ended before which a hold may have been restored.
+    /// The end of the latest check during which the client may have restored a hold.
     restored_at: Option<Timestamp>,
     /// When a check has last ended that could have restored any hold.
     recovered_at: Option<Timestamp>,
@@ -187,17 +187,17 @@ impl Member {
     /// Records that the check of a closed era may have to restore a hold with this `lease`, which this master
     /// serves or imports.
     ///
-    /// Unless that is its own check, its era must end too.
+    /// This master's era ends too, unless its own check is restoring.
     pub(crate) fn on_restore_needed(&mut self, lease: Duration, now: Timestamp) {
+        self.on_request(lease, now);
+        self.checks.era = Some(UNKNOWN_ERA.into());
         if !self.checks.running.is_some_and(Restore::is_in_pause) {
-            self.on_request(lease, now);
-            self.checks.era = Some(UNKNOWN_ERA.into());
             self.checks.ends_era = true;
             self.repeat_reading();
         }
     }
 
-    /// Returns `true` if the next reading ends the era. That cancels the running check.
+    /// Returns `true` if the next reading must end the era. No check may run until then.
     pub(crate) fn ends_era(&self) -> bool {
         self.checks.ends_era
     }
@@ -426,9 +426,7 @@ impl Member {
             .is_some_and(Taken::may_have_evicted_locks);
         let checks = &mut self.checks;
         checks.running = None;
-        // The check of another master can restore an inherited hold here.
-        let is_inherited = checks.era.as_deref() == Some(UNKNOWN_ERA);
-        if found.has_restored || (is_inherited && check.restore.is_in_pause()) {
+        if found.has_restored {
             checks.restored_at = Some(now);
         }
         let was_missing = found.has_missing || found.has_restored;
@@ -443,6 +441,10 @@ impl Member {
             checks.is_blind |= check.is_blind;
             checks.evictions = None;
             return;
+        }
+        if check.restore.is_in_pause() && checks.era.as_deref() == Some(UNKNOWN_ERA) {
+            // The check of another master may have restored a hold here.
+            checks.restored_at = Some(now);
         }
         if (check.is_new_era || may_have_lost_keys) && check.restore != Restore::Never {
             checks.recovered_at = Some(now);

@@ -89,7 +89,7 @@ impl Request {
             if verdict == LossVerdict::Outdated {
                 let server = &node.session.connection.server;
                 return Err(Error::unavailable(format!(
-                    "{server} had lost locks of this client, which has restored them since"
+                    "{server} had lost locks of this client, which may have restored them since"
                 )));
             }
         }
