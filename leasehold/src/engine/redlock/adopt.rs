@@ -20,13 +20,15 @@ struct Adoptions(Vec<VoteState>);
 impl Adoptions {
     /// Returns why one of the holds was not adopted.
     fn failure(&self) -> Error {
-        let error = self.0.iter().find_map(|state| match state {
+        let errors = self.0.iter().filter_map(|state| match state {
             VoteState::Voted(Vote {
                 answer: Answer::Failed(error),
                 ..
             }) => Some(error.clone()),
             _ => None,
         });
+        // A missing hold is normal on a minority of the servers.
+        let error = errors.min_by_key(|it| matches!(it, Error::Lost(_)));
         error.unwrap_or_else(|| Loss::Removed.into())
     }
 }
