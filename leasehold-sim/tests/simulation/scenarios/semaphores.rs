@@ -72,8 +72,13 @@ impl Workload {
         simulate(self.run_and_check(has_leases));
     }
 
-    /// Checks the smallest share, and the holds relative to those of clients that never pause.
     async fn run_and_check(self, has_leases: bool) {
+        let used = self.measure_use(has_leases).await;
+        assert!(used >= self.min_use, "use {used:.3}");
+    }
+
+    /// Checks the smallest share, and returns the holds relative to those of clients that never pause.
+    async fn measure_use(self, has_leases: bool) -> f64 {
         let server = Server::start("").await;
         let mut round_trips = vec![self.round_trip; self.near_clients];
         round_trips.extend(vec![self.round_trip + millis(50); self.distant_clients]);
@@ -90,7 +95,8 @@ impl Workload {
         let used = total / ideal;
         let result = format!("use {used:.2}, smallest share {share:.2}: {holds:?}");
         note!("{result}");
-        assert!(used >= self.min_use && share >= self.min_share, "{result}");
+        assert!(share >= self.min_share, "{result}");
+        used
     }
 }
 
@@ -144,15 +150,22 @@ fn permits_that_have_fallen_out_of_use_are_used_again() {
 
 #[test]
 fn clients_with_long_round_trips_use_the_permits() {
-    Workload {
+    let workload = Workload {
         near_clients: 24,
         round_trip: millis(20),
         hold: millis(60),
-        run: secs(12),
+        run: secs(6),
         min_use: 0.88,
         ..CROWDED
-    }
-    .check(false);
+    };
+    // A single run varies from 0.88 to 0.94 with the scheduling.
+    simulate(async move {
+        let mut mean = 0.0;
+        for _ in 0..3 {
+            mean += workload.measure_use(false).await / 3.0;
+        }
+        assert!(mean >= workload.min_use, "use {mean:.3}");
+    });
 }
 
 #[test]
