@@ -53,9 +53,9 @@ impl GraceStatus<'_> {
         self.rosters_of(name).len() > 1
     }
 
-    /// Closes every master that may serve the lock `name`, until the client has restored it.
+    /// Closes the master that imports the lock `name`, or else serves it, until the client has restored it.
     pub(crate) fn on_restore_needed(self, name: &Name, lease: Duration) {
-        for roster in self.rosters_of(name) {
+        if let Some(roster) = self.rosters_of(name).last() {
             roster.on_restore_needed(lease);
         }
     }
