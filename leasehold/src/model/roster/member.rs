@@ -59,6 +59,8 @@ struct Checks {
     /// A check has found a key missing in an open era.
     ends_era: bool,
     has_evicted_lock: bool,
+    /// The check of another master may restore a hold here.
+    may_share_restore: bool,
     /// Each reading that was sent until this time has had its check, and has ended no era.
     settled_at: Option<Timestamp>,
     /// The end of the latest check during which the client may have restored a hold.
@@ -190,8 +192,9 @@ impl Member {
     /// This master's era ends too, unless its own check is restoring.
     pub(crate) fn on_restore_needed(&mut self, lease: Duration, now: Timestamp) {
         self.on_request(lease, now);
-        self.checks.era = Some(UNKNOWN_ERA.into());
+        self.checks.may_share_restore = true;
         if !self.checks.running.is_some_and(Restore::is_in_pause) {
+            self.checks.era = Some(UNKNOWN_ERA.into());
             self.checks.ends_era = true;
             self.repeat_reading();
         }
@@ -442,8 +445,7 @@ impl Member {
             checks.evictions = None;
             return;
         }
-        if check.restore.is_in_pause() && checks.era.as_deref() == Some(UNKNOWN_ERA) {
-            // The check of another master may have restored a hold here.
+        if check.restore.is_in_pause() && std::mem::take(&mut checks.may_share_restore) {
             checks.restored_at = Some(now);
         }
         if (check.is_new_era || may_have_lost_keys) && check.restore != Restore::Never {
