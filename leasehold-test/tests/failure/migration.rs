@@ -144,6 +144,10 @@ async fn every_kind_survives_every_order_of_key_migration() {
     let cluster = Cluster::start_with(2, &[]).await;
     let client = &long_timeouts().connect(&cluster.url()).await.unwrap();
     let rival = &long_timeouts().connect(&cluster.url()).await.unwrap();
+    // The first use of a master has a pause, which a half-migrated lock would prolong. Each has one of these slots.
+    for name in ["a", "b"] {
+        drop(client.mutex(name).lock().await.unwrap());
+    }
     let count: usize = SCENARIOS
         .iter()
         .map(|&(_, keys, _)| splits(keys).len())
