@@ -1,5 +1,6 @@
 //! Tells the helper processes the hold IDs of a RedLock, which keeps acquiring servers after they have started.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::sync::atomic::Ordering::SeqCst;
@@ -40,10 +41,17 @@ impl RedLockIds {
         Ok(Self { file, memory })
     }
 
-    /// An interrupted call leaves fragments, which name no hold.
+    /// Replaces the ID of each server on which `guard` has a hold. The others keep theirs, which a keeper may have
+    /// yet to adopt. An interrupted call leaves fragments, which name no hold.
     pub(super) fn publish(&self, guard: &AnyGuard) {
-        let ids = Vec::from_iter(guard.holds().iter().map(|(hold, _)| hold.to_string()));
-        let text = format!("{:LEN$}", ids.join(" "));
+        let earlier = self.read();
+        let current = Vec::from_iter(guard.holds().into_iter().map(|(hold, _)| hold));
+        // Each server has its own client.
+        let mut by_client = BTreeMap::new();
+        for id in earlier.iter().chain(&current).map(HoldId::as_str) {
+            by_client.insert(id.split(':').next(), id);
+        }
+        let text = format!("{:LEN$}", Vec::from_iter(by_client.into_values()).join(" "));
         for (cell, byte) in self.memory.iter().zip(text.bytes()) {
             cell.store(byte.into(), SeqCst);
         }

@@ -5,12 +5,60 @@ use std::time::Duration;
 
 use leasehold_test::proxy::{Direction, Flow};
 use leasehold_test::{DURABLE, Proxy, Server};
+use tempfile::TempDir;
 
 use crate::support::{self, Fixture, Process, ProcessOutput, SHORT_TTL, alive, eventually, kill};
 
 /// Leaves a worker that runs until the file `go` exists, and exits with 3.
 const SCRIPT: &str =
     "sh -c 'echo $$ > worker; until [ -e go ]; do sleep 0.02; done' >/dev/null 2>&1 & exit 3";
+
+/// Runs until the file `exit` exists.
+const UNTIL_EXIT: &str = "echo > started; until [ -e exit ]; do sleep 0.02; done";
+
+/// Three servers whose restarts need no quarantine.
+struct RedLockServers {
+    servers: [support::Server; 3],
+    options: [String; 3],
+    _dirs: [TempDir; 3],
+}
+
+impl RedLockServers {
+    fn start() -> Self {
+        let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let servers = dirs
+            .each_ref()
+            .map(|dir| support::Server::launch(&|server| server.args(DURABLE).current_dir(dir)));
+        Self {
+            options: servers.each_ref().map(|it| format!("--url={}", it.url())),
+            servers,
+            _dirs: dirs,
+        }
+    }
+
+    fn options(&self) -> [&str; 3] {
+        self.options.each_ref().map(String::as_str)
+    }
+}
+
+fn has_lock(server: &support::Server) -> bool {
+    server.command("EXISTS job") == ":1\r\n"
+}
+
+fn wait_for_renewal(server: &support::Server) {
+    let mut previous = i64::MAX;
+    eventually("a renewal", || {
+        let ttl = server.command("PTTL job")[1..].trim().parse().unwrap();
+        ttl > std::mem::replace(&mut previous, ttl)
+    });
+}
+
+/// Returns once the command runs. It leaves its worker when the file `exit` exists.
+fn start_until_exit(fixture: &Fixture, options: &[&str]) -> Process {
+    let run = fixture.run(options, &format!("{UNTIL_EXIT}; {SCRIPT}"));
+    fixture.wait_for_file("started");
+    run
+}
 
 /// Returns the pid of the worker, once `run` has exited and its output has ended.
 #[track_caller]
@@ -29,7 +77,11 @@ fn status(fixture: &Fixture) -> ProcessOutput {
 }
 
 fn keeper(fixture: &Fixture) -> String {
-    let json = fixture.exec(&["status", "job", "--json"]).stdout;
+    keeper_on(fixture, &format!("--url={}", fixture.server().url()))
+}
+
+fn keeper_on(fixture: &Fixture, url: &str) -> String {
+    let json = fixture.exec(&["status", "job", "--json", url]).stdout;
     serde_json::from_str::<serde_json::Value>(&json).unwrap()["holders"][0]["pid"].to_string()
 }
 
@@ -103,9 +155,7 @@ async fn a_flush_during_the_hand_over_does_not_hide_the_kind_of_a_lock() {
         let proxy = Proxy::start(fixture.server().port().parse().unwrap()).await;
         // The keeper then looks for the lock before `run` has restored it.
         proxy.set_flow(Direction::Replies, Flow::Delayed(Duration::from_millis(20)));
-        let script = format!("echo > started; until [ -e exit ]; do sleep 0.02; done; {SCRIPT}");
-        let run = fixture.run(&[kind, "--url", &proxy.url()], &script);
-        fixture.wait_for_file("started");
+        let run = start_until_exit(&fixture, &[kind, "--url", &proxy.url()]);
         let connections = proxy.connections();
         fs::write(fixture.file("exit"), "").unwrap();
         eventually("the keeper connects", || proxy.connections() > connections);
@@ -120,9 +170,7 @@ async fn a_flush_during_the_hand_over_does_not_hide_the_kind_of_a_lock() {
 #[test]
 fn a_permit_is_handed_over_although_its_count_is_missing() {
     let fixture = Fixture::redis();
-    let script = format!("echo > started; until [ -e exit ]; do sleep 0.02; done; {SCRIPT}");
-    let run = fixture.run(&["--permits=1"], &script);
-    fixture.wait_for_file("started");
+    let run = start_until_exit(&fixture, &["--permits=1"]);
     fixture.server().command("DEL job");
     fs::write(fixture.file("exit"), "").unwrap();
     assert_eq!(run.wait().code, 3);
@@ -209,20 +257,11 @@ async fn a_worker_keeps_a_red_lock_while_a_minority_is_down() {
 
 #[test]
 fn a_worker_keeps_a_red_lock_that_each_server_loses_in_turn() {
-    let (fixture, dirs) = (
-        Fixture::local(),
-        [(); 3].map(|()| tempfile::tempdir().unwrap()),
-    );
-    let servers = dirs
-        .each_ref()
-        .map(|dir| support::Server::launch(&|server| server.args(DURABLE).current_dir(dir)));
-    let urls = servers.each_ref().map(|it| format!("--url={}", it.url()));
-    let urls = urls.each_ref().map(String::as_str);
+    let (fixture, red_lock) = (Fixture::local(), RedLockServers::start());
+    let (servers, urls) = (&red_lock.servers, red_lock.options());
     let worker = start(&fixture, &[&urls, SHORT_TTL].concat());
-    let keeper = fixture.exec(&["status", "job", "--json", urls[0]]).stdout;
-    let keeper = &serde_json::from_str::<serde_json::Value>(&keeper).unwrap()["holders"][0]["pid"];
-    let has_lock = |server: &support::Server| server.command("EXISTS job") == ":1\r\n";
-    for server in &servers {
+    let keeper = keeper_on(&fixture, urls[0]);
+    for server in servers {
         server.command("DEL job");
         eventually("the keeper to acquire the server", || has_lock(server));
     }
@@ -233,11 +272,53 @@ fn a_worker_keeps_a_red_lock_that_each_server_loses_in_turn() {
     assert!(alive(&worker));
 
     // The helpers know the new holds.
-    for server in &servers {
+    for server in servers {
         server.command("PEXPIRE job 3600000");
     }
-    kill("KILL", &keeper.to_string());
+    kill("KILL", &keeper);
     eventually("the release", || !servers.iter().any(has_lock));
+}
+
+#[test]
+fn the_helpers_release_a_hold_that_a_killed_keeper_had_yet_to_adopt() {
+    let (fixture, red_lock) = (Fixture::local(), RedLockServers::start());
+    let ([silent, other, _], urls) = (&red_lock.servers, red_lock.options());
+    let run = start_until_exit(&fixture, &[&urls, SHORT_TTL].concat());
+    eventually("every hold", || red_lock.servers.iter().all(has_lock));
+    // `run` has published the holds by its next renewal, and so has the keeper.
+    wait_for_renewal(other);
+    silent.command("PEXPIRE job 3600000");
+    silent.signal("STOP");
+    fs::write(fixture.file("exit"), "").unwrap();
+    assert_eq!(run.wait().code, 3);
+    wait_for_renewal(other);
+
+    kill("KILL", &keeper_on(&fixture, urls[1]));
+    silent.signal("CONT");
+    eventually("the release", || !has_lock(silent));
+}
+
+#[test]
+fn run_keeps_a_red_lock_and_names_the_refusal_that_its_keeper_got() {
+    let (fixture, red_lock) = (Fixture::local(), RedLockServers::start());
+    let script = format!("{UNTIL_EXIT}; {SCRIPT}");
+    let options = [&["run", "job"], &red_lock.options()[..], &["-c", &script]].concat();
+    let log = fs::File::create(fixture.file("log")).unwrap();
+    let mut run = fixture.leasehold(&options);
+    let run = Process::spawn(run.env("SHELL", "/bin/sh").stderr(log));
+    eventually("every hold", || red_lock.servers.iter().all(has_lock));
+    let [without_hold, refusing @ ..] = &red_lock.servers;
+    // The connections of `run` stay authenticated.
+    for server in refusing {
+        server.command("CONFIG SET requirepass changed");
+    }
+    without_hold.command("DEL job");
+    fs::write(fixture.file("exit"), "").unwrap();
+
+    fixture.wait_for_text("log", "requires a password");
+    assert!(alive(&fixture.wait_for_file("worker")));
+    fs::write(fixture.file("go"), "").unwrap();
+    assert_eq!(run.wait().code, 3);
 }
 
 #[test]
