@@ -100,10 +100,10 @@ impl LockSpec {
         names
     }
 
-    /// Returns a reference to each lock, for status queries.
+    /// Returns a reference to each lock, in the order of [`Self::sorted_names`].
     pub(crate) fn refs(&self) -> Vec<LockRef> {
         let plain = self.kind == Kind::Mutex(Wire::Plain);
-        let names = self.names.iter().cloned();
+        let names = self.sorted_names().into_iter();
         names.map(|name| LockRef { name, plain }).collect()
     }
 }

@@ -5,7 +5,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 
-use leasehold::{Client, cli_support};
+use leasehold::{Client, LockKind, cli_support};
 use rustix::process::Pid;
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
@@ -98,19 +98,18 @@ impl Drop for Keeper {
 
 /// Describes the holds of `guard`.
 fn locks(task: &Run, guard: &AnyGuard) -> Vec<Lock> {
-    let mut locks = task.locks.refs();
-    locks.sort_by(|a, b| a.name.cmp(&b.name));
-    locks.dedup_by(|a, b| a.name == b.name);
+    // A permit stays held if the server evicts the key of that name, which has only the count.
+    let kind = matches!(guard, AnyGuard::Permit(_)).then_some(LockKind::Permits);
+    let single = |(id, _)| Hold::Single { id, kind };
     let holds = match guard {
         AnyGuard::RedLock(guard) => vec![Hold::RedLock {
             ids: guard.hold_ids(),
             token: guard.token(),
             keep_keys: task.locks.keep_keys,
         }],
-        AnyGuard::Permit(guard) => vec![Hold::Permit(guard.hold_id().clone())],
-        _ => Vec::from_iter(guard.holds().into_iter().map(|(id, _)| Hold::Other(id))),
+        _ => Vec::from_iter(guard.holds().into_iter().map(single)),
     };
-    let locks = locks.into_iter().zip(holds);
+    let locks = task.locks.refs().into_iter().zip(holds);
     locks.map(|(lock, hold)| Lock { lock, hold }).collect()
 }
 

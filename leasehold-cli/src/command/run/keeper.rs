@@ -67,9 +67,8 @@ pub(super) enum Hold {
         token: Option<Token>,
         keep_keys: bool,
     },
-    /// A permit stays held if the server evicts the key of that name, which has only the count.
-    Permit(HoldId),
-    Other(HoldId),
+    /// Without a `kind`, the keeper reads it from the lock's key.
+    Single { id: HoldId, kind: Option<LockKind> },
 }
 
 /// Keeps the locks that stdin lists.
@@ -197,14 +196,9 @@ impl Holds {
                         Ok(Adopted(Some(AnyGuard::RedLock(guard))))
                     })
                 }
-                Hold::Permit(id) => adoptions.spawn(adopt_with_retry(
-                    client,
-                    lock,
-                    Some(LockKind::Permits),
-                    id,
-                    lease,
-                )),
-                Hold::Other(id) => adoptions.spawn(adopt_with_retry(client, lock, None, id, lease)),
+                Hold::Single { id, kind } => {
+                    adoptions.spawn(adopt_with_retry(client, lock, kind, id, lease))
+                }
             };
         }
         let guards = vec![];
