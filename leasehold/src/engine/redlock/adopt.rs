@@ -10,8 +10,10 @@ use super::maintain::QuorumHold;
 use super::node::{Node, Nodes};
 use super::vote::{Vote, VoteState};
 use crate::engine::acquire::existing_hold;
+use crate::engine::context::retry::retry;
 use crate::error::{Answer, Error, Loss, Result};
-use crate::model::{Backoff, ClientId, HoldId, Token};
+use crate::model::{ClientId, HoldId, Timestamp, Token};
+use crate::store::Outcome;
 
 /// The adoptions until a majority has succeeded. Dropping this releases nothing, because the other process may
 /// still rely on the holds.
@@ -90,17 +92,12 @@ async fn adopt_vote(node: Arc<Node>, id: Option<HoldId>) -> VoteState {
     let Some(id) = id else {
         return voted(Answer::Busy, None);
     };
-    loop {
-        match existing_hold::adopt(&node.engine, &node.request, id.clone()).await {
-            Ok(hold) => return voted(Answer::Given, Some(hold)),
-            Err(error) if error.is_retryable() => {
-                node.engine
-                    .shared
-                    .clock
-                    .sleep(Backoff::MAX_RETRY_DELAY)
-                    .await;
-            }
-            Err(error) => return voted(Answer::Failed(error), None),
-        }
+    let attempt = || {
+        let hold = existing_hold::adopt(&node.engine, &node.request, id.clone());
+        hold.map(|result| result.map_or_else(Outcome::NotExecuted, Outcome::Done))
+    };
+    match retry(node.engine.shared.clock, Timestamp::NEVER, attempt).await {
+        Ok(hold) => voted(Answer::Given, Some(hold)),
+        Err(error) => voted(Answer::Failed(error), None),
     }
 }
