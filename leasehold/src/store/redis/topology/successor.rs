@@ -97,15 +97,21 @@ impl Search<'_> {
             dialled = self.dial_after_doubts(Hosts::Same, &run_id, doubts.clone()) => dialled,
             dialled = self.dial_after_doubts(Hosts::Others, &run_id, doubts), if may_leave_host => dialled,
             dialled = self.dial_for_roster() => dialled,
-            dialled = self.dial_beside_silence(), if self.server.failover.replicas == 0 => dialled,
         }
     }
 
-    /// Checks where the address leads while the master lacks a replica, which may have replaced it.
     async fn dial_for_roster(&self) -> Dialled {
         let Some(roster) = &self.session.roster else {
             return pending().await;
         };
+        tokio::select! {
+            dialled = self.dial_for_missing_replica(roster) => dialled,
+            dialled = self.dial_beside_silence(roster), if self.server.failover.replicas == 0 => dialled,
+        }
+    }
+
+    /// Checks where the address leads while the master lacks a replica, which may have replaced it.
+    async fn dial_for_missing_replica(&self, roster: &Roster) -> Dialled {
         loop {
             roster.needs_dial().await;
             let asked_at = Clock::Boot.now();
@@ -120,10 +126,7 @@ impl Search<'_> {
 
     /// Checks where the address leads while an active client's master is silent. The floor of a new master would
     /// otherwise end before the connection does.
-    async fn dial_beside_silence(&self) -> Dialled {
-        let Some(roster) = &self.session.roster else {
-            return pending().await;
-        };
+    async fn dial_beside_silence(&self, roster: &Roster) -> Dialled {
         let mut is_silent = false;
         loop {
             let silence = async {
