@@ -24,6 +24,8 @@ part_mutants() (
     enter_repository_for_mutants
     omit_unnamed_tests
     export CARGO_TARGET_DIR=$mutants_dir/target CARGO_INCREMENTAL=1
+    # Each mutant rebuilds the simulation for a single scenario, which does not repay optimizing it.
+    sed -i '/^\[profile.dev.package.leasehold-sim\]/,/^$/d' Cargo.toml
     mkdir target
     ln -s "$programs" target/interop
 
