@@ -1,5 +1,7 @@
 //! A cluster master loses a lock whose slot is moving to another master.
 
+use std::time::Duration;
+
 use leasehold_sim::sim::time::{now, sleep};
 use leasehold_sim::{Client, Lease};
 
@@ -82,6 +84,30 @@ fn a_mutex_survives_a_flush_in_an_open_migration() {
             let guard = lock(&holder, LOCK).await;
             let take = lock(&rival, LOCK);
             assert_survives((&servers, source), (guard.lease(), guard), take).await;
+        });
+    }
+}
+
+#[test]
+fn the_pause_of_a_stalled_migration_ends_with_the_lease_that_it_blocks() {
+    const TTL: Duration = Duration::from_secs(12);
+    for loss in [Loss::FlushAll, Loss::Restart] {
+        simulate(async move {
+            let (servers, source, holder, rival) = start(true).await;
+            let guard = holder.client.rw_lock(LOCK).ttl(TTL).read().await.unwrap();
+            let other_locks = async {
+                sleep(secs(1)).await;
+                loss.inject(source).await;
+                let lost_at = now();
+                sleep(USUAL_PAUSE).await;
+                for index in 0..8 {
+                    drop(lock(&rival, &format!("unused:{index}")).await);
+                    assert!(!guard.is_held(), "{loss:?}");
+                }
+                now() - lost_at
+            };
+            let (_, pause) = tokio::join!(servers.migrate(LOCK, secs(60)), other_locks);
+            assert!(pause < TTL + USUAL_PAUSE, "{loss:?}: {pause:?}");
         });
     }
 }
