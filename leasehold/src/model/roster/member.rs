@@ -193,6 +193,8 @@ impl Member {
     pub(crate) fn on_restore_needed(&mut self, lease: Duration, now: Timestamp) {
         self.on_request(lease, now);
         self.checks.may_share_restore = true;
+        // A request that has missed the hold must wait for the restore, although an earlier reading was open.
+        self.checks.settled_at = None;
         if !self.checks.running.is_some_and(Restore::is_in_pause) {
             self.checks.era = Some(UNKNOWN_ERA.into());
             self.checks.ends_era = true;

@@ -28,6 +28,15 @@ async fn start(key_tracking: bool) -> (Deployment, Server, App, App) {
     (servers, source, holder, rival)
 }
 
+/// Returns the name of another lock that `master` serves.
+async fn name_on(servers: &Deployment, master: Server) -> String {
+    let mut name = "other".to_owned();
+    while servers.masters_by_owner(&name).await.0.port != master.port {
+        name.push('x');
+    }
+    name
+}
+
 /// Flushes the source in an open migration, and checks that `take` succeeds only once `guard` is dropped.
 async fn assert_survives(
     (servers, source): (&Deployment, Server),
@@ -158,4 +167,49 @@ fn a_renewal_at_the_end_of_a_migration_misses_no_restore() {
             assert!(reader.is_held() && writer.is_held(), "{offset} ms");
         });
     }
+}
+
+#[test]
+fn a_renewal_that_notices_the_flush_waits_for_the_restore_on_the_new_master() {
+    for offset in [0, 125] {
+        simulate(async move {
+            let (servers, source, holder, _rival) = start(false).await;
+            let (_, targets) = servers.masters_by_owner(LOCK).await;
+            let _other = lock(&holder, &name_on(&servers, targets[0]).await).await;
+            let semaphore = holder.client.permit_semaphore(LOCK).size(1);
+            sleep(millis(300)).await;
+            let permit = semaphore.ttl(secs(12)).acquire().await.unwrap();
+            let flush = async {
+                sleep(secs(4) - millis(20)).await;
+                Loss::FlushAll.inject(source).await;
+            };
+            tokio::join!(servers.migrate(LOCK, secs(5) + millis(offset)), flush);
+            // This refreshes the slot map, so the old master's next check omits the permit.
+            let counter = holder.client.counter(&format!("{{{LOCK}}}:count"));
+            counter.load().await.unwrap();
+            sleep(secs(20)).await;
+            assert!(permit.is_held(), "{offset} ms");
+        });
+    }
+}
+
+#[test]
+fn a_migration_to_an_unused_master_leaves_the_old_one_open() {
+    simulate(async {
+        let servers = Deployment::with_shards(2, Topology::Cluster, "").await;
+        let holder = App::connect(Client::builder(), &servers.urls()[0]).await;
+        let (source, _) = servers.masters_by_owner(LOCK).await;
+        let neighbor = name_on(&servers, source).await;
+        let guard = holder.client.rw_lock(LOCK).ttl(secs(9)).read().await;
+        let other_locks = async {
+            for _ in 0..100 {
+                let started = now();
+                drop(lock(&holder, &neighbor).await);
+                assert!(now() - started < millis(100));
+                sleep(millis(100)).await;
+            }
+        };
+        tokio::join!(servers.migrate(LOCK, secs(2)), other_locks);
+        assert!(guard.unwrap().is_held());
+    });
 }
