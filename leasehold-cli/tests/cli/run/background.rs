@@ -307,12 +307,10 @@ fn run_keeps_a_red_lock_and_names_the_refusal_that_its_keeper_got() {
     let mut run = fixture.leasehold(&options);
     let run = Process::spawn(run.env("SHELL", "/bin/sh").stderr(log));
     eventually("every hold", || red_lock.servers.iter().all(has_lock));
-    let [without_hold, refusing @ ..] = &red_lock.servers;
     // The connections of `run` stay authenticated.
-    for server in refusing {
+    for server in &red_lock.servers[1..] {
         server.command("CONFIG SET requirepass changed");
     }
-    without_hold.command("DEL job");
     fs::write(fixture.file("exit"), "").unwrap();
 
     fixture.wait_for_text("log", "requires a password");

@@ -101,3 +101,19 @@ async fn adopt_vote(node: Arc<Node>, id: Option<HoldId>) -> VoteState {
         Err(error) => voted(Answer::Failed(error), None),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_hold_does_not_hide_the_error_of_another_server() {
+        let failed = |error| {
+            let answer = Answer::Failed(error);
+            VoteState::Voted(Vote { answer, hold: None })
+        };
+        let errors = [Loss::Removed.into(), Error::config("no permission")];
+        let failure = Adoptions(errors.map(failed).into()).failure();
+        assert!(matches!(failure, Error::Config(_)), "{failure:?}");
+    }
+}
