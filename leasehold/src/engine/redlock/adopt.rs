@@ -112,7 +112,11 @@ mod tests {
             let answer = Answer::Failed(error);
             VoteState::Voted(Vote { answer, hold: None })
         };
-        let errors = [Loss::Removed.into(), Error::config("no permission")];
+        let errors = [
+            Loss::Removed.into(),
+            Error::config("no permission"),
+            Loss::Removed.into(),
+        ];
         let failure = Adoptions(errors.map(failed).into()).failure();
         assert!(matches!(failure, Error::Config(_)), "{failure:?}");
     }
