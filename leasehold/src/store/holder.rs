@@ -1,12 +1,16 @@
 //! What a store needs from its client after it may have lost locks.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
+use super::redis::Roster;
 use crate::model::Unlocked;
 use crate::model::roster::{Checked, EraId, Restore};
+
+/// The master that asks for a check. Its era says nothing about the locks of another.
+#[derive(Clone, Copy)]
+pub(crate) struct Master<'a>(pub(super) Option<&'a Roster>);
 
 /// The holds of one client. Only the futures may take long.
 pub(crate) trait Holder: Send + Sync {
@@ -22,16 +26,17 @@ pub(crate) trait Holder: Send + Sync {
     /// Tells the client that a master has a replica, so that a failover can undo its releases.
     fn on_replica(&self);
 
-    /// Checks the holds for which [`Store::is_checking`](super::Store::is_checking) returns `true`.
-    fn check(
-        self: Arc<Self>,
+    /// Checks the holds that `master` [may have](super::Store::may_have).
+    fn check<'a>(
+        &'a self,
+        master: Master<'a>,
         restore: Restore,
         may_follow_restart: bool,
-    ) -> BoxFuture<'static, Checked>;
+    ) -> BoxFuture<'a, Checked>;
 
-    /// Writes back the claims of jobs on the same master, and wakes the waiters. Returns `false` if a request has failed.
-    fn on_new_era(&self, era: EraId) -> BoxFuture<'_, bool>;
+    /// Writes back the claims of jobs on `master`, and wakes the waiters. Returns `false` if a request has failed.
+    fn on_new_era<'a>(&'a self, master: Master<'a>, era: EraId) -> BoxFuture<'a, bool>;
 
-    /// Frees those of the same locks that a new master has kept, because it has missed their release.
-    fn repeat_releases(&self) -> BoxFuture<'_, ()>;
+    /// Frees the locks that a new `master` has kept, because it has missed their release.
+    fn repeat_releases(&self, master: Master<'_>) -> BoxFuture<'_, ()>;
 }

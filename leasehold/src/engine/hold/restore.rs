@@ -23,7 +23,7 @@ use crate::model::{Backoff, ClientId, Timestamp, Ttl, Unlocked, millis};
 use crate::op::reply::Acquired;
 use crate::op::value;
 use crate::store::join::join_all;
-use crate::store::{Event, EventHandler, Holder, Purpose, RequestOptions};
+use crate::store::{Event, EventHandler, Holder, Master, Purpose, RequestOptions};
 use crate::sync::Mutex;
 
 /// For how long a restore is retried, because a rival's grant from within the pause may be in the way.
@@ -92,18 +92,19 @@ impl Holder for Restorer {
         self.shared.recent_releases.start_recording();
     }
 
-    fn check(
-        self: Arc<Self>,
+    fn check<'a>(
+        &'a self,
+        master: Master<'a>,
         restore: Restore,
         may_follow_restart: bool,
-    ) -> BoxFuture<'static, Checked> {
-        Box::pin(async move { self.run(restore, may_follow_restart).await })
+    ) -> BoxFuture<'a, Checked> {
+        Box::pin(self.run(master, restore, may_follow_restart))
     }
 
-    fn on_new_era(&self, era: EraId) -> BoxFuture<'_, bool> {
+    fn on_new_era<'a>(&'a self, master: Master<'a>, era: EraId) -> BoxFuture<'a, bool> {
         Box::pin(async move {
             let mut claims = self.claims.all();
-            claims.retain(|it| self.shared.store.is_checking(&it.name));
+            claims.retain(|it| self.shared.store.may_have(master, &it.name));
             let options = || RequestOptions {
                 track: false,
                 ..self.options()
@@ -123,11 +124,13 @@ impl Holder for Restorer {
         })
     }
 
-    fn repeat_releases(&self) -> BoxFuture<'_, ()> {
+    fn repeat_releases(&self, master: Master<'_>) -> BoxFuture<'_, ()> {
         let Shared { store, clock, .. } = &*self.shared;
         let mut specs = self.shared.recent_releases.unexpired(clock.now());
         // Another library may use the ID of an adopted hold again.
-        specs.retain(|it| ClientId::of(&it.id) == Some(self.client) && store.is_checking(&it.name));
+        specs.retain(|it| {
+            ClientId::of(&it.id) == Some(self.client) && store.may_have(master, &it.name)
+        });
         let release = |spec| {
             let options = RequestOptions {
                 purpose: Purpose::Independent,
@@ -175,14 +178,14 @@ impl Restorer {
         self.new_era_at.load(Ordering::SeqCst) > millis(sent_at.since_origin())
     }
 
-    async fn run(&self, restore: Restore, may_follow_restart: bool) -> Checked {
+    async fn run(&self, master: Master<'_>, restore: Restore, may_follow_restart: bool) -> Checked {
         let Shared { store, clock, .. } = &*self.shared;
         if may_follow_restart {
             self.new_era_at
                 .store(millis(clock.now().since_origin()) + 1, Ordering::SeqCst);
         }
         let mut holds = self.watchdog.holds();
-        holds.retain(|hold| !hold.spec.settings.is_vote && store.is_checking(hold.name()));
+        holds.retain(|hold| !hold.spec.settings.is_vote && store.may_have(master, hold.name()));
         let batches = self.watchdog.batches(holds.clone());
         let searches = batches.iter().map(async |(kind, batch)| {
             let missing = self.find_missing(*kind, batch, may_follow_restart).await;

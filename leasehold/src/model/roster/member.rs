@@ -420,7 +420,7 @@ impl Member {
         Some(check)
     }
 
-    pub(crate) fn is_checking(&self) -> bool {
+    fn is_checking(&self) -> bool {
         self.checks.running.is_some()
     }
 

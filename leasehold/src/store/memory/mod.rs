@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use futures_util::future::BoxFuture;
 
 use super::clock::unix_time;
-use super::{Clock, Event, EventHandler, Outcome, RequestOptions, SharedClientInfo, glob};
+use super::{Clock, Event, EventHandler, Master, Outcome, RequestOptions, SharedClientInfo, glob};
 use crate::error::Result;
 use crate::error::{Error, PauseKind};
 use crate::model::Now;
@@ -137,8 +137,8 @@ impl Memory {
         let clients = self.inner.clients.lock().clone();
         for holder in clients.iter().filter_map(|it| it.upgrade()?.holder()) {
             // This store replies at once, and the budget of the caller's task must not interrupt that.
-            unconstrained(Arc::clone(&holder).check(Restore::Once, true)).now_or_never();
-            unconstrained(holder.on_new_era(failures.era())).now_or_never();
+            unconstrained(holder.check(Master(None), Restore::Once, true)).now_or_never();
+            unconstrained(holder.on_new_era(Master(None), failures.era())).now_or_never();
         }
         failures.restarts.fetch_sub(1, Ordering::SeqCst);
         self.notify_clients();

@@ -39,8 +39,9 @@ impl GraceStatus<'_> {
         remaining_pause(&*self.0.get().ok()?.open_session(name)?)
     }
 
-    pub(in crate::store) fn is_checking(self, name: &Name) -> bool {
-        self.rosters_of(name).iter().any(|it| it.is_checking())
+    pub(in crate::store) fn is_roster_of(self, name: &Name, roster: &Roster) -> bool {
+        let rosters = self.rosters_of(name);
+        rosters.iter().any(|it| std::ptr::eq(&**it, roster))
     }
 
     /// Returns `true` unless the client has turned the protection of the lock `name` off.

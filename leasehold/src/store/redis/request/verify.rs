@@ -72,9 +72,13 @@ impl Request {
     async fn verify_loss(&self, target: &Target) -> Result<()> {
         let (options, read_at) = (&self.options, Clock::Boot.now());
         let rosters = self.deciding_nodes(target).filter_map(|node| {
-            let roster = node.session.roster.as_ref()?;
-            let explains = !options.is_recovery && roster.on_missing_hold(&node.session, read_at);
-            explains.then_some((roster, node))
+            let roster = node
+                .session
+                .roster
+                .as_ref()
+                .filter(|_| !options.is_recovery)?;
+            roster.on_missing_hold(&node.session, read_at);
+            Some((roster, node))
         });
         let rosters = Vec::from_iter(rosters);
         let (connection, deadline) = (&target.session.connection, options.reply_deadline());

@@ -303,14 +303,12 @@ impl Roster {
             .await?
     }
 
-    /// Asks for the reading that [`Self::explain_loss`] will need. Returns `false` if it needs none.
-    pub(super) fn on_missing_hold(&self, session: &Arc<impl Link>, now: Timestamp) -> bool {
+    /// Asks for the reading that [`Self::explain_loss`] will need.
+    pub(super) fn on_missing_hold(&self, session: &Arc<impl Link>, now: Timestamp) {
         let mut state = self.state.lock();
-        let is_active = state.member(now).is_some();
-        if is_active {
+        if state.member(now).is_some() {
             self.want_reading(&mut state, session, now);
         }
-        is_active
     }
 
     /// Decides about a request from `submitted_at`, whose reply from `read_at` has not found its hold.
@@ -377,15 +375,6 @@ impl Roster {
             member.want_reading(from);
         }
         self.wanted.notify_one();
-    }
-
-    /// Returns `true` while the client checks its holds on this master.
-    pub(super) fn is_checking(&self) -> bool {
-        self.state
-            .lock()
-            .member
-            .as_ref()
-            .is_some_and(Member::is_checking)
     }
 
     /// Keeps this master closed until the client has restored a hold with this `lease`.

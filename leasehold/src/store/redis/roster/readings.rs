@@ -15,7 +15,6 @@ use crate::model::roster::{
     Checked, EraId, FLOOR, LAPSE, Member, PAUSE_INTERVAL, Question, READING_INTERVAL, Reading,
     roster_key,
 };
-use crate::store::Clock;
 use crate::store::redis::error::{self, Subject};
 use crate::store::redis::grace::marker::key_in_cluster;
 use crate::store::redis::io::lanes::Priority;
@@ -23,6 +22,7 @@ use crate::store::redis::resp::{Commands, Value, cmd};
 use crate::store::redis::script::{ScriptMode, is_missing};
 use crate::store::redis::session::connection::Connection;
 use crate::store::redis::slots::own_id;
+use crate::store::{Clock, Master};
 
 /// For how long a client does without the roster after the server has first refused it.
 const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
@@ -451,14 +451,15 @@ impl Roster {
                 let Some(holder) = self.events.holder() else {
                     return Checked::default();
                 };
-                let mut found = Arc::clone(&holder)
-                    .check(check.restore, check.may_follow_restart())
+                let master = Master(Some(self));
+                let mut found = holder
+                    .check(master, check.restore, check.may_follow_restart())
                     .await;
                 if check.is_new_era && !found.is_incomplete {
-                    found.is_incomplete = !holder.on_new_era(check.era.clone()).await;
+                    found.is_incomplete = !holder.on_new_era(master, check.era.clone()).await;
                 }
                 if check.has_new_master {
-                    holder.repeat_releases().await;
+                    holder.repeat_releases(master).await;
                 }
                 found
             };
