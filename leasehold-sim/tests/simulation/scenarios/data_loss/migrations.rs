@@ -28,6 +28,18 @@ async fn start(key_tracking: bool) -> (Deployment, Server, App, App) {
     (servers, source, holder, rival)
 }
 
+/// Like [`start`], but the other master has no slot yet.
+async fn start_with_empty_master(key_tracking: bool) -> (Deployment, Server, App, App) {
+    let mut servers = Deployment::with_shards(1, Topology::Cluster, "").await;
+    servers.add_shard().await;
+    let url = &servers.urls()[0];
+    let holder = App::connect(Client::builder().key_tracking(key_tracking), url).await;
+    let rival = App::connect(Client::builder(), url).await;
+    drop(lock(&rival, "unused").await);
+    let (source, _) = servers.masters_by_owner(LOCK).await;
+    (servers, source, holder, rival)
+}
+
 /// Returns the name of another lock that `master` serves.
 async fn name_on(servers: &Deployment, master: Server) -> String {
     let mut name = "other".to_owned();
@@ -80,6 +92,19 @@ fn a_permit_survives_a_flush_in_an_open_migration() {
             let semaphore = |app: &App| app.client.permit_semaphore(LOCK).size(1);
             let guard = semaphore(&holder).acquire().await.unwrap();
             let take = async { semaphore(&rival).acquire().await.unwrap() };
+            assert_survives((&servers, source), (guard.lease(), guard), take).await;
+        });
+    }
+}
+
+#[test]
+fn a_read_lock_survives_a_flush_in_the_migration_of_a_masters_first_slot() {
+    for (key_tracking, ttl) in [(true, 30), (true, 12), (false, 30), (false, 9)] {
+        simulate(async move {
+            let (servers, source, holder, rival) = start_with_empty_master(key_tracking).await;
+            let rw_lock = holder.client.rw_lock(LOCK).ttl(secs(ttl));
+            let guard = rw_lock.read().await.unwrap();
+            let take = async { rival.client.rw_lock(LOCK).write().await.unwrap() };
             assert_survives((&servers, source), (guard.lease(), guard), take).await;
         });
     }
@@ -212,4 +237,31 @@ fn a_migration_to_an_unused_master_leaves_the_old_one_open() {
         tokio::join!(servers.migrate(LOCK, secs(2)), other_locks);
         assert!(guard.unwrap().is_held());
     });
+}
+
+/// One master has opened its era without the holder, while the other waits for its restore.
+#[test]
+fn the_check_of_one_master_decides_nothing_for_the_locks_of_another() {
+    for offset in (0..600).step_by(150) {
+        simulate(async move {
+            let (servers, waiting, holder, rival) = start(true).await;
+            let opened = servers.masters_by_owner(LOCK).await.1[0];
+            let name = name_on(&servers, opened).await;
+            let (kept, taken) = (lock(&holder, LOCK).await, lock(&holder, &name).await);
+            let _slow = holder.impair(Effect::Delay(millis(200)));
+            sleep(secs(2)).await;
+            let silence = wire::impair(Scope::Link(holder.host, opened.port), Effect::Silence);
+            Loss::FlushAll.inject(opened).await;
+            lock(&rival, &name).await.release().await.unwrap();
+            Loss::FlushAll.inject(waiting).await;
+            sleep(millis(offset)).await;
+            drop(silence);
+            sleep(secs(10)).await;
+            assert_eq!(
+                (kept.is_held(), taken.is_held()),
+                (true, false),
+                "{offset} ms"
+            );
+        });
+    }
 }

@@ -221,6 +221,12 @@ impl Roster {
         self.changed.send_replace(());
     }
 
+    /// Ends the time for which the client does without the roster of a cluster master.
+    pub(super) fn on_first_slot(&self) {
+        self.state.lock().server.off_until = None;
+        self.wanted.notify_one();
+    }
+
     /// Makes the client active, and returns the trailer for a request that asks for `lease`.
     ///
     /// Fails for a new hold if the era is known to be closed.

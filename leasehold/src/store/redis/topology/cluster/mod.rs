@@ -122,6 +122,20 @@ impl Routes {
         }
     }
 
+    /// Starts the roster of each master that has got its first slot, and so a place for it.
+    fn start_rosters(&self, old: &Self) {
+        for address in self
+            .layout
+            .slots
+            .servers()
+            .difference(&old.layout.slots.servers())
+        {
+            if let Some(roster) = self.servers.get(address).and_then(|it| it.node.roster()) {
+                roster.on_first_slot();
+            }
+        }
+    }
+
     fn is_fully_connected(&self) -> bool {
         self.servers
             .values()
@@ -407,7 +421,16 @@ impl ClusterState {
         }
         self.membership.update(&layout.slots);
         let mut servers = BTreeMap::new();
-        for address in layout.slots.servers().into_iter().chain(target) {
+        // The roster of a master that imports its first slot knows which holds to restore there.
+        let importing = layout.slots.migrating.values().flatten();
+        let importing = importing.filter(|it| old.servers.contains_key(it));
+        for address in layout
+            .slots
+            .servers()
+            .into_iter()
+            .chain(importing)
+            .chain(target)
+        {
             servers.insert(address.clone(), self.master_at(address, &layout, &old)?);
         }
         // Both steps share one lock. A successor must inherit its roster before any request reaches it, and the
@@ -415,6 +438,7 @@ impl ClusterState {
         self.routes.send_modify(|routes| {
             *routes = Arc::new(Routes { layout, servers });
             routes.inherit_rosters(&old);
+            routes.start_rosters(&old);
         });
         if let Some(node) = &self.url_node {
             // Do what dropping or starting a node does.
