@@ -421,16 +421,7 @@ impl ClusterState {
         }
         self.membership.update(&layout.slots);
         let mut servers = BTreeMap::new();
-        // The roster of a master that imports its first slot knows which holds to restore there.
-        let importing = layout.slots.migrating.values().flatten();
-        let importing = importing.filter(|it| old.servers.contains_key(it));
-        for address in layout
-            .slots
-            .servers()
-            .into_iter()
-            .chain(importing)
-            .chain(target)
-        {
+        for address in layout.slots.servers().into_iter().chain(target) {
             servers.insert(address.clone(), self.master_at(address, &layout, &old)?);
         }
         // Both steps share one lock. A successor must inherit its roster before any request reaches it, and the
