@@ -124,12 +124,8 @@ impl Routes {
 
     /// Starts the roster of each master that has got its first slot, and so a place for it.
     fn start_rosters(&self, old: &Self) {
-        for address in self
-            .layout
-            .slots
-            .servers()
-            .difference(&old.layout.slots.servers())
-        {
+        let former_owners = old.layout.slots.servers();
+        for address in self.layout.slots.servers().difference(&former_owners) {
             if let Some(roster) = self.servers.get(address).and_then(|it| it.node.roster()) {
                 roster.on_first_slot();
             }
