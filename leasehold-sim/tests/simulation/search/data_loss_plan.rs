@@ -39,5 +39,7 @@ pub(super) fn new(seed: u64) -> Plan {
         faults.push(ServerFault::FlushInMigration);
     }
     plan.server_faults = some_of(&faults, one_of(&[1, 1, 2, 4]));
+    plan.has_empty_master =
+        plan.server_faults.contains(&ServerFault::FlushInMigration) && one_in(2);
     plan
 }

@@ -295,6 +295,10 @@ fn any_key(plan: &Plan) -> String {
 async fn flush_in_migration(shared: &Shared) {
     let (key, deployment) = (any_key(&shared.plan), &shared.deployment);
     let (source, _) = deployment.masters_by_owner(&key).await;
+    // A master that exports its last slot becomes a replica, and has no roster meanwhile.
+    if shared.plan.has_empty_master && deployment.shards.last().unwrap().contains(&source) {
+        return;
+    }
     let flush = async {
         sleep(up_to(Duration::from_secs(1))).await;
         source.query::<()>(&["FLUSHALL"]).await;

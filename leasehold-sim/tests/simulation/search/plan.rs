@@ -35,6 +35,8 @@ pub(super) struct Plan {
     pub(super) waits_for_replica: bool,
     /// Each master has two replicas.
     pub(super) has_three_nodes: bool,
+    /// The cluster starts with a further master, which has no slot.
+    pub(super) has_empty_master: bool,
     pub(super) grace: Grace,
     /// The setting of [`Lock::MinHold`].
     pub(super) min_hold: Duration,
@@ -455,6 +457,7 @@ impl Plan {
             key_tracking: !one_in(5),
             waits_for_replica: topology.has_replicas() && one_in(3),
             has_three_nodes: false,
+            has_empty_master: false,
             grace: Grace::Off,
             min_hold: Duration::ZERO,
             wire: if one_in(2) {

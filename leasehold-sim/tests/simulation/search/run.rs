@@ -96,11 +96,14 @@ async fn set_up(plan: Plan) -> &'static Shared {
     if plan.server_faults.contains(&ServerFault::Evict) {
         settings += "\nmaxmemory 1gb\nmaxmemory-policy volatile-random";
     }
-    let deployment = if plan.has_three_nodes {
+    let mut deployment = if plan.has_three_nodes {
         Deployment::with_three_nodes(plan.topology).await
     } else {
         Deployment::start(plan.topology, &settings).await
     };
+    if plan.has_empty_master {
+        deployment.add_shard().await;
+    }
     if plan.topology == Topology::RedLock {
         // A new server does not count toward the quorum until then.
         sleep(plan.longest_ttl() + Duration::from_secs(2)).await;
