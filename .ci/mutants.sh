@@ -11,7 +11,7 @@ mutant_patches=leasehold-test/mutants
 part_mutants() (
     need redis-server redis-server
     need git git
-    local name test started patches=() missed=()
+    local name test started library patches=() missed=()
     for name in ${MUTANTS:-$(basename -s .patch "$mutant_patches"/*.patch)}; do
         patches+=("$mutant_patches/$name.patch")
         grep -qs '^Test: ' "${patches[-1]}" || die "${patches[-1]} is missing or has no Test: line"
@@ -39,16 +39,20 @@ part_mutants() (
         has_passed[$test]=1
     done
 
-    for patch in "${patches[@]}"; do
+    # The mutants of one suite follow each other, so that each reuses most of the previous build.
+    for patch in $(grep -H '^Test: ' "${patches[@]}" | sort -k 2,2 -s | cut -d : -f 1); do
         name=$(basename -s .patch "$patch") started=$SECONDS
-        git apply --unidiff-zero --recount "$patch" || die "$patch does not apply"
+        library=leasehold
+        ! grep -q '^Test: simulation ' "$patch" || library=simulated
+        git apply --unidiff-zero --recount -p2 --directory=$library "$patch" ||
+            die "$patch does not apply"
         if test_result_is "0 passed; 1 failed" "$patch" "$name"; then
             echo "check: $name: detected in $((SECONDS - started)) s"
         else
             echo "check: $name: the test passed, hung or did not build; see $mutants_dir/$name.log"
             missed+=("$name")
         fi
-        git restore leasehold
+        git restore $library
     done
     [ ${#missed[@]} = 0 ] || die "undetected mutants: ${missed[*]}"
 )
@@ -57,8 +61,11 @@ enter_repository_for_mutants() {
     enter_copy_of_sources "$mutants_dir/sources"
     # Git must not find the enclosing repository, which a hook also names in these variables.
     unset GIT_DIR GIT_WORK_TREE GIT_INDEX_FILE
+    # With its own copy of the library, a mutant for the simulation rebuilds no other crate.
+    cp -r leasehold simulated
+    sed -i 's|"../../leasehold/|"../../simulated/|' leasehold-sim/src/*.rs
     git init --quiet
-    git add leasehold
+    git add leasehold simulated
 }
 
 # Prints the suite and the test that each patch names, without duplicates.
