@@ -563,3 +563,68 @@ impl Taken {
             .is_some_and(|it| it.quiet_for < FLOOR)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::roster::Evictions;
+
+    const LEASE: Duration = Duration::from_secs(30);
+
+    const fn at(millis: u64) -> Timestamp {
+        Timestamp::from_origin(Duration::from_millis(millis))
+    }
+
+    /// Applies a reading of a server that has evicted `count` keys.
+    fn read(member: &mut Member, era: &str, pause: Option<Duration>, count: u64, now: Timestamp) {
+        let reading = Reading {
+            era: era.into(),
+            cause: Cause::RemovedLock,
+            kept: None,
+            pause,
+            age: Duration::ZERO,
+            open_for: Duration::ZERO,
+            server_time: 0,
+            clients: 1,
+            longest_lease: LEASE,
+            evictions: Some(Evictions {
+                count,
+                harmless: 0,
+                quiet_for: Duration::ZERO,
+            }),
+            sees_restarts: true,
+        };
+        let question = member.ask(now);
+        member.on_reading(&question, reading, now, now);
+    }
+
+    #[test]
+    fn a_miss_is_outdated_if_the_check_of_another_master_may_have_restored_the_hold() {
+        let mut member = Member::new(at(0));
+        read(&mut member, "first", None, 0, at(0));
+        member.on_restore_needed(LEASE, at(30));
+        read(&mut member, "second", Some(FLOOR), 0, at(40));
+        let check = member.start_check().unwrap();
+        member.on_checked(check, Checked::default(), at(50));
+        assert_eq!(
+            member.judge_loss(at(10), at(20)),
+            Some(LossVerdict::Outdated)
+        );
+    }
+
+    #[test]
+    fn a_failed_check_of_a_known_era_is_repeated_with_a_restore_once_that_has_opened() {
+        let mut member = Member::new(at(0));
+        read(&mut member, "first", Some(FLOOR), 0, at(0));
+        read(&mut member, "first", Some(FLOOR), 1, at(10));
+        let check = member.start_check().unwrap();
+        member.on_restore_needed(LEASE, at(20));
+        let failed = Checked {
+            is_incomplete: true,
+            ..Checked::default()
+        };
+        member.on_checked(check, failed, at(30));
+        read(&mut member, "first", None, 1, at(40));
+        assert_eq!(member.start_check().unwrap().restore, Restore::Once);
+    }
+}

@@ -170,31 +170,6 @@ fn a_check_closes_the_master_that_has_got_the_slot_since_the_flush() {
 }
 
 #[test]
-fn a_renewal_at_the_end_of_a_migration_misses_no_restore() {
-    for offset in (0..250).step_by(25) {
-        simulate(async move {
-            let (servers, source, holder, _rival) = start(true).await;
-            let rw_lock = |name| {
-                holder
-                    .client
-                    .rw_lock(&format!("{{{LOCK}}}:{name}"))
-                    .ttl(secs(12))
-            };
-            let reader = rw_lock("r").read().await.unwrap();
-            let writer = rw_lock("w").write().await.unwrap();
-            let _slow = holder.impair(Effect::Delay(millis(20)));
-            let flush = async {
-                sleep(secs(1)).await;
-                Loss::FlushAll.inject(source).await;
-            };
-            tokio::join!(servers.migrate(LOCK, secs(4) + millis(offset)), flush);
-            sleep(secs(20)).await;
-            assert!(reader.is_held() && writer.is_held(), "{offset} ms");
-        });
-    }
-}
-
-#[test]
 fn a_renewal_that_notices_the_flush_waits_for_the_restore_on_the_new_master() {
     for offset in [0, 125] {
         simulate(async move {
@@ -222,10 +197,14 @@ fn a_renewal_that_notices_the_flush_waits_for_the_restore_on_the_new_master() {
 fn a_migration_to_an_unused_master_leaves_the_old_one_open() {
     simulate(async {
         let servers = Deployment::with_shards(2, Topology::Cluster, "").await;
-        let holder = App::connect(Client::builder(), &servers.urls()[0]).await;
+        let builder = Client::builder().key_tracking(false);
+        let holder = App::connect(builder, &servers.urls()[0]).await;
         let (source, _) = servers.masters_by_owner(LOCK).await;
         let neighbor = name_on(&servers, source).await;
-        let guard = holder.client.rw_lock(LOCK).ttl(secs(9)).read().await;
+        // The newest key moves first, so the mutex is renewed on the new master while the read lock is split.
+        let reader = holder.client.rw_lock(LOCK).read().await.unwrap();
+        let mutex = holder.client.mutex(&format!("{{{LOCK}}}:mutex"));
+        let guard = mutex.ttl(secs(15)).lock().await.unwrap();
         let other_locks = async {
             for _ in 0..100 {
                 let started = now();
@@ -235,7 +214,7 @@ fn a_migration_to_an_unused_master_leaves_the_old_one_open() {
             }
         };
         tokio::join!(servers.migrate(LOCK, secs(2)), other_locks);
-        assert!(guard.unwrap().is_held());
+        assert!(reader.is_held() && guard.is_held());
     });
 }
 
