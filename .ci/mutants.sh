@@ -40,7 +40,8 @@ part_mutants() (
     done
 
     # The mutants of one suite follow each other, so that each reuses most of the previous build.
-    for patch in $(grep -H '^Test: ' "${patches[@]}" | sort -k 2,2 -s | cut -d : -f 1); do
+    mapfile -t patches < <(grep -H '^Test: ' "${patches[@]}" | sort -k 2,2 -s | cut -d : -f 1)
+    for patch in "${patches[@]}"; do
         name=$(basename -s .patch "$patch") started=$SECONDS
         library=leasehold
         ! grep -q '^Test: simulation ' "$patch" || library=simulated
