@@ -215,7 +215,17 @@ async fn a_lock_survives_a_flush_of_the_master_that_is_exporting_its_slot() {
         let (_other, guard) = tokio::try_join!(on_target.lock(), mutex.lock()).unwrap();
         cluster.mark_migrating(&name, 0, 1).await;
         cluster.servers[0].query::<()>(&["FLUSHALL"]).await;
-        assert_busy!(rival.mutex(&name).try_lock().await);
+        // The importing master's pause starts when the holder notices, so it can outlast `try_lock`.
+        let contested = rival.mutex(&name);
+        contested.try_lock().await.unwrap_err();
+        drop(
+            rival
+                .mutex(&format!("{{{name}}}:free"))
+                .lock()
+                .await
+                .unwrap(),
+        );
+        assert_busy!(contested.try_lock().await);
         guard.release().await.unwrap();
     }
 }
