@@ -295,12 +295,14 @@ fn any_key(plan: &Plan) -> String {
 async fn flush_in_migration(shared: &Shared) {
     let (key, deployment) = (any_key(&shared.plan), &shared.deployment);
     let (source, _) = deployment.masters_by_owner(&key).await;
-    // A master that exports its last slot becomes a replica, and has no roster meanwhile.
-    if shared.plan.has_empty_master && deployment.shards.last().unwrap().contains(&source) {
-        return;
-    }
+    let has_one_slot = source.has_one_slot().await;
     let flush = async {
         sleep(up_to(Duration::from_secs(1))).await;
+        // A master that exports its last slot has no place for a roster, so nobody restores its locks.
+        let _deletion = has_one_slot.then(|| ActiveFault::begin(Fault::Deletion, None));
+        if has_one_slot {
+            record_deletion(key.clone());
+        }
         source.query::<()>(&["FLUSHALL"]).await;
     };
     tokio::join!(deployment.migrate(&key, Duration::from_secs(3)), flush);

@@ -197,6 +197,14 @@ impl Server {
         }
     }
 
+    /// Returns `true` if this cluster node has exactly one slot, and none is migrating.
+    pub(crate) async fn has_one_slot(self) -> bool {
+        let nodes: String = self.query(&["CLUSTER", "NODES"]).await;
+        let own = nodes.lines().find(|it| it.contains("myself")).unwrap();
+        let (_, slots) = own.split_once(" connected").unwrap();
+        slots.trim().parse::<u16>().is_ok()
+    }
+
     /// Returns `true` if the server has `key`, whatever its role and slots are.
     pub(crate) async fn has_key(self, key: &str) -> bool {
         let keys = self.try_query::<Vec<String>>(&["KEYS", key]).await;

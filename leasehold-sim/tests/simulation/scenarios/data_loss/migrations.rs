@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, Lease};
+use leasehold_sim::{Client, Error, Lease};
 
 use super::{Loss, USUAL_PAUSE, lock};
 use crate::scenarios::support::{App, millis, secs};
@@ -18,9 +18,25 @@ const LOCK: &str = "lock";
 /// Returns the cluster, the master of [`LOCK`], a holder and a rival. Both masters have an open era.
 async fn start(key_tracking: bool) -> (Deployment, Server, App, App) {
     let servers = Deployment::with_shards(2, Topology::Cluster, "").await;
-    let url = &servers.urls()[0];
-    let holder = App::connect(Client::builder().key_tracking(key_tracking), url).await;
-    let rival = App::connect(Client::builder(), url).await;
+    connect(servers, key_tracking, "").await
+}
+
+/// Returns a cluster whose second master has no slot.
+async fn with_empty_master() -> Deployment {
+    let mut servers = Deployment::with_shards(1, Topology::Cluster, "").await;
+    servers.add_shard().await;
+    servers
+}
+
+/// Adds the master of [`LOCK`], a holder and a rival. Each master that has a roster has an open era.
+async fn connect(
+    servers: Deployment,
+    key_tracking: bool,
+    prefix: &str,
+) -> (Deployment, Server, App, App) {
+    let (url, builder) = (&servers.urls()[0], || Client::builder().prefix(prefix));
+    let holder = App::connect(builder().key_tracking(key_tracking), url).await;
+    let rival = App::connect(builder(), url).await;
     for index in 0..8 {
         drop(lock(&rival, &format!("unused:{index}")).await);
     }
@@ -28,16 +44,29 @@ async fn start(key_tracking: bool) -> (Deployment, Server, App, App) {
     (servers, source, holder, rival)
 }
 
-/// Like [`start`], but the other master has no slot yet.
-async fn start_with_empty_master(key_tracking: bool) -> (Deployment, Server, App, App) {
-    let mut servers = Deployment::with_shards(1, Topology::Cluster, "").await;
-    servers.add_shard().await;
-    let url = &servers.urls()[0];
-    let holder = App::connect(Client::builder().key_tracking(key_tracking), url).await;
-    let rival = App::connect(Client::builder(), url).await;
-    drop(lock(&rival, "unused").await);
-    let (source, _) = servers.masters_by_owner(LOCK).await;
-    (servers, source, holder, rival)
+/// The reason why only the slot of [`LOCK`] can have the roster of its master.
+#[derive(Clone, Copy, Debug)]
+enum OnlySlot {
+    TaggedPrefix,
+    LastSlot,
+}
+
+impl OnlySlot {
+    const ALL: [Self; 2] = [Self::TaggedPrefix, Self::LastSlot];
+
+    async fn start(self) -> (Deployment, Server, App, App) {
+        match self {
+            Self::TaggedPrefix => {
+                let servers = Deployment::with_shards(2, Topology::Cluster, "").await;
+                connect(servers, true, &format!("{{{LOCK}}}:")).await
+            }
+            Self::LastSlot => {
+                let servers = with_empty_master().await;
+                servers.migrate(LOCK, millis(1)).await;
+                connect(servers, true, "").await
+            }
+        }
+    }
 }
 
 /// Returns the name of another lock that `master` serves.
@@ -101,11 +130,59 @@ fn a_permit_survives_a_flush_in_an_open_migration() {
 fn a_read_lock_survives_a_flush_in_the_migration_of_a_masters_first_slot() {
     for (key_tracking, ttl) in [(true, 30), (true, 12), (false, 30), (false, 9)] {
         simulate(async move {
-            let (servers, source, holder, rival) = start_with_empty_master(key_tracking).await;
+            let servers = with_empty_master().await;
+            let (servers, source, holder, rival) = connect(servers, key_tracking, "").await;
             let rw_lock = holder.client.rw_lock(LOCK).ttl(secs(ttl));
             let guard = rw_lock.read().await.unwrap();
             let take = async { rival.client.rw_lock(LOCK).write().await.unwrap() };
             assert_survives((&servers, source), (guard.lease(), guard), take).await;
+        });
+    }
+}
+
+#[test]
+fn locks_work_while_the_only_slot_of_a_roster_migrates_and_survive_a_flush_afterwards() {
+    for only_slot in OnlySlot::ALL {
+        simulate(async move {
+            let (servers, _, holder, rival) = only_slot.start().await;
+            let guard = lock(&holder, LOCK).await;
+            let contested = rival.client.mutex(LOCK);
+            let free = rival.client.mutex(&format!("{{{LOCK}}}:free"));
+            let compete = async |rounds| {
+                for _ in 0..rounds {
+                    drop(free.try_lock().await.unwrap());
+                    let second = contested.try_lock().await;
+                    assert!(
+                        matches!(second, Err(Error::Busy)),
+                        "{only_slot:?}: {second:?}"
+                    );
+                    sleep(millis(200)).await;
+                }
+            };
+            tokio::join!(servers.migrate(LOCK, secs(3)), compete(100));
+            let (target, _) = servers.masters_by_owner(LOCK).await;
+            Loss::FlushAll.inject(target).await;
+            compete(20).await;
+            assert!(guard.is_held(), "{only_slot:?}");
+        });
+    }
+}
+
+/// No client can create a key on a master that exports its slot, so nothing can start a pause.
+#[test]
+fn a_flush_while_the_only_slot_of_a_roster_migrates_is_reported_as_a_loss() {
+    for only_slot in OnlySlot::ALL {
+        simulate(async move {
+            let (servers, source, holder, rival) = only_slot.start().await;
+            let guard = lock(&holder, LOCK).await;
+            let flush = async {
+                sleep(secs(2)).await;
+                Loss::FlushAll.inject(source).await;
+                sleep(secs(1)).await;
+                assert!(!guard.is_held(), "{only_slot:?}");
+                drop(rival.client.mutex(LOCK).try_lock().await.unwrap());
+            };
+            tokio::join!(servers.migrate(LOCK, secs(8)), flush);
         });
     }
 }

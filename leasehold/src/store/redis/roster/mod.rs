@@ -221,10 +221,12 @@ impl Roster {
         self.changed.send_replace(());
     }
 
-    /// Ends the time for which the client does without the roster of a cluster master.
-    pub(super) fn on_first_slot(&self) {
-        self.state.lock().server.off_until = None;
-        self.wanted.notify_one();
+    /// Looks for the roster's key again if the cluster master has had no slot for it.
+    pub(super) fn on_new_slot_map(&self) {
+        let server = &mut self.state.lock().server;
+        if server.key.is_none() && server.off_until.take().is_some() {
+            self.wanted.notify_one();
+        }
     }
 
     /// Makes the client active, and returns the trailer for a request that asks for `lease`.

@@ -122,14 +122,8 @@ impl Routes {
         }
     }
 
-    /// Starts the roster of each master that has got its first slot, and so a place for it.
-    fn start_rosters(&self, old: &Self) {
-        let former_owners = old.layout.slots.servers();
-        for address in self.layout.slots.servers().difference(&former_owners) {
-            if let Some(roster) = self.servers.get(address).and_then(|it| it.node.roster()) {
-                roster.on_first_slot();
-            }
-        }
+    fn rosters(&self) -> impl Iterator<Item = &Arc<Roster>> {
+        self.servers.values().filter_map(|it| it.node.roster())
     }
 
     fn is_fully_connected(&self) -> bool {
@@ -242,9 +236,7 @@ impl Cluster {
     }
 
     pub(crate) fn rosters(&self) -> Vec<Arc<Roster>> {
-        let routes = self.shared.routes.borrow();
-        let nodes = routes.servers.values().map(|server| &server.node);
-        nodes.filter_map(|node| node.roster().cloned()).collect()
+        self.shared.routes.borrow().rosters().cloned().collect()
     }
 
     /// Follows a redirect received on `source`, and returns the connection to its target.
@@ -425,7 +417,7 @@ impl ClusterState {
         self.routes.send_modify(|routes| {
             *routes = Arc::new(Routes { layout, servers });
             routes.inherit_rosters(&old);
-            routes.start_rosters(&old);
+            routes.rosters().for_each(|it| it.on_new_slot_map());
         });
         if let Some(node) = &self.url_node {
             // Do what dropping or starting a node does.
