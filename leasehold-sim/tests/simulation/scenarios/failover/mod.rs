@@ -6,6 +6,7 @@ mod partitions;
 mod planned;
 mod releases;
 mod replicas;
+mod slow_links;
 
 use std::time::Duration;
 

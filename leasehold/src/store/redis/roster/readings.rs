@@ -73,6 +73,7 @@ impl Roster {
     }
 
     async fn take_readings(&self, needed: &Notify) -> Infallible {
+        let mut last_duration = Duration::ZERO;
         loop {
             match self.next_step(needed) {
                 Step::Idle(until) => {
@@ -88,12 +89,18 @@ impl Roster {
                 Step::Sleep(until) => {
                     Clock::Boot.timeout_at(until, self.wanted.notified()).await;
                 }
-                Step::Read(session, question, action) => tokio::select! {
-                    biased;
-                    () = self.read(&*session, &question, action) => self.changed.send_replace(()),
-                    // One connection of a master can be silent while the other works.
-                    () = self.prefers_other_than(&session) => self.repeat_reading(),
-                },
+                Step::Read(session, question, action) => {
+                    let started = Clock::Boot.now();
+                    // A slow link would otherwise abandon each reading for the next request.
+                    let patience = PAUSE_INTERVAL.max(last_duration * 2);
+                    tokio::select! {
+                        biased;
+                        () = self.read(&*session, &question, action) => self.changed.send_replace(()),
+                        // One connection of a master can be silent while the other works.
+                        () = self.prefers_other_than(&session, patience) => self.repeat_reading(),
+                    }
+                    last_duration = Clock::Boot.now().since(started);
+                }
             }
         }
     }
@@ -162,14 +169,9 @@ impl Roster {
         }
     }
 
-    async fn prefers_other_than(&self, session: &Arc<dyn Link>) {
-        // A slow link would otherwise abandon each reading for the next request.
-        session
-            .connection()
-            .handle
-            .silence
-            .lasts(PAUSE_INTERVAL)
-            .await;
+    /// Completes once `session` has been silent for `patience`, and a request prefers another one.
+    async fn prefers_other_than(&self, session: &Arc<dyn Link>, patience: Duration) {
+        session.connection().handle.silence.lasts(patience).await;
         while self
             .state
             .lock()
