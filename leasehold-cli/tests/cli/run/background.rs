@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use leasehold_test::proxy::{Direction, Flow};
-use leasehold_test::{DURABLE, Proxy, Server};
+use leasehold_test::{DURABLE, Proxy};
 use tempfile::TempDir;
 
 use crate::support::{self, Fixture, Process, ProcessOutput, SHORT_TTL, alive, eventually, kill};
@@ -236,16 +236,11 @@ fn an_outage_terminates_the_worker_and_a_log_file_says_so() {
     eventually("the worker to end", || !alive(&worker));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_worker_keeps_a_red_lock_while_a_minority_is_down() {
-    let fixture = Fixture::local();
-    let mut servers = vec![];
-    for _ in 0..3 {
-        servers.push(Server::start_with(&DURABLE).await);
-    }
-    let urls = Vec::from_iter(servers.iter().map(|it| format!("--url={}", it.url())));
-    let urls = Vec::from_iter(urls.iter().map(String::as_str));
-    servers[0].kill();
+#[test]
+fn a_worker_keeps_a_red_lock_while_a_minority_is_down() {
+    let (fixture, red_lock) = (Fixture::local(), RedLockServers::start());
+    let urls = red_lock.options();
+    red_lock.servers[0].signal("KILL");
     let worker = start(&fixture, &[&urls, SHORT_TTL].concat());
     let rival = fixture
         .run(&[&urls[..], &["-w", "4s"]].concat(), "true")
