@@ -281,7 +281,8 @@ impl Client {
     ///
     /// Returns the errors of [`status`](Self::status). The call retries during an outage, and fails
     /// if that lasts until `wait` has elapsed. The last request may take one more second, or the
-    /// [minimum request time](crate::ClientBuilder::min_request_time).
+    /// [minimum request time](crate::ClientBuilder::min_request_time). A request that checks for a
+    /// loss of data may take three times as long.
     ///
     /// # Cancel safety
     ///

@@ -169,7 +169,7 @@ impl<O: Order> Mutex<O> {
     /// Returns the same errors as [`lock`](Self::lock). If a request gets no reply, the result
     /// is an error other than `Busy`. A request gets up to a second for its reply even if `wait` ends
     /// earlier, so a very short wait still acquires a free lock. It fails earlier if the client
-    /// cannot connect. The [protection of held locks](crate::manual::failover) can add up to 3 s.
+    /// cannot connect. The [protection of held locks](crate::manual::failover) can add a few seconds.
     ///
     /// # Cancel safety
     ///

@@ -72,6 +72,8 @@ pub(crate) struct RequestOptions {
     pub(crate) deadline: Timestamp,
     /// Once the request is sent, the store keeps waiting for its outcome until this later time.
     pub(crate) late_reply_until: Option<Timestamp>,
+    /// A grant may wait until this time for the master's roster, even after `deadline`.
+    pub(crate) admission_deadline: Option<Timestamp>,
     /// Shared by all requests of one hold.
     pub(crate) in_flight: Arc<InFlight>,
     /// The caller derives a lease deadline from a read. The TTL may come from a write that no
@@ -135,6 +137,7 @@ impl RequestOptions {
         Self {
             deadline,
             late_reply_until: None,
+            admission_deadline: None,
             in_flight: Arc::clone(in_flight),
             sets_deadline: false,
             claim: None,

@@ -27,12 +27,8 @@ pub(in crate::engine) struct SendOptions {
 
 impl SendOptions {
     pub(in crate::engine) fn vote(deadline: Timestamp) -> Self {
-        let fail_fast = false;
         Self {
-            time: RequestTime {
-                deadline,
-                fail_fast,
-            },
+            time: RequestTime::until(deadline),
             enqueue: None,
             is_covered: false,
             is_hand_off: false,
@@ -60,6 +56,7 @@ impl SendOptions {
             } else {
                 Purpose::Independent
             },
+            admission_deadline: self.time.admission_deadline,
             fail_fast: self.time.fail_fast,
             track: self.track,
             ..pending.spec.options(self.time.deadline)

@@ -87,7 +87,12 @@ async fn read_pause(engine: &Engine, name: &Name, wait_end: Timestamp) -> Result
     };
     let deadline = wait_end.max(shared.clock.now().after(shared.min_request_time));
     let attempt = || async {
-        let deadline = deadline.min(shared.call_deadline());
+        // The store may have to locate the roster and to load the script, before it can read.
+        let minimum = shared
+            .clock
+            .now()
+            .after(shared.min_request_time.saturating_mul(3));
+        let deadline = deadline.max(minimum).min(shared.call_deadline());
         let pause = grace.read_pause(Some(name), prefix, None, deadline).await;
         pause.map_or_else(Outcome::NotExecuted, Outcome::Done)
     };

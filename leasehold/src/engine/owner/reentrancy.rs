@@ -106,6 +106,7 @@ impl ReentrantHold {
         let spec = &self.hold.spec;
         let ttl = term.ttl();
         let options = RequestOptions {
+            admission_deadline: time.admission_deadline,
             fail_fast: time.fail_fast,
             may_be_read_late: true,
             ..spec.options(time.deadline)
@@ -203,10 +204,7 @@ impl ReentrantHold {
         if !self.is_held() {
             return Ok(());
         }
-        let mut time = RequestTime {
-            deadline,
-            fail_fast: false,
-        };
+        let mut time = RequestTime::until(deadline);
         let mut permit = self
             .state
             .requests

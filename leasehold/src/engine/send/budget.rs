@@ -20,6 +20,7 @@
 //! | `min_retry_end` | Until when the first retries of an outage may run, even after `retry_end` |
 //! | `outage_end` | When the current outage reaches the caller's limit |
 //! | `give_up_at` | The later of the two ends of the retries, but at most `outage_end` |
+//! | `admission_deadline` | Until when a grant may wait for the roster: [`USUAL_PAUSE`] after `retry_end`, or after the first request's time |
 
 use std::time::Duration;
 
@@ -196,9 +197,15 @@ impl Budget {
             Some(_) => self.give_up_at(shared),
         };
         // Time out like any other call, so that the queued waiters learn of an unresponsive store.
-        let deadline = end.min(now.after(shared.call_timeout));
+        let limit = now.after(shared.call_timeout);
+        let deadline = end.min(limit);
+        let admission_deadline = (retry_end != Timestamp::NEVER).then(|| {
+            let first_end = self.started.after(shared.min_request_time);
+            retry_end.max(first_end).after(USUAL_PAUSE).min(limit)
+        });
         RequestTime {
             deadline,
+            admission_deadline,
             // The time beyond the caller's wait is only for a connection attempt and a reply. After a
             // stall, the latest attempt may be as old as the latest request.
             fail_fast: deadline > retry_end && !is_stale,
@@ -248,7 +255,18 @@ impl Budget {
 #[derive(Clone, Copy)]
 pub(crate) struct RequestTime {
     pub(crate) deadline: Timestamp,
+    pub(crate) admission_deadline: Option<Timestamp>,
     pub(crate) fail_fast: bool,
+}
+
+impl RequestTime {
+    pub(crate) fn until(deadline: Timestamp) -> Self {
+        Self {
+            deadline,
+            admission_deadline: None,
+            fail_fast: false,
+        }
+    }
 }
 
 /// Returns until when a retry may run although the caller's wait is over.

@@ -14,8 +14,6 @@ mod standing;
 
 use std::time::Duration;
 
-use super::Timestamp;
-
 pub(crate) use member::{Grant, LossVerdict, Member, Verdict};
 pub(crate) use reading::{
     Cause, Checked, Era, EraId, Evictions, Lease, Moment, Question, Reading, Restore, Trailer,
@@ -43,14 +41,6 @@ pub(crate) const USUAL_PAUSE: Duration = FLOOR.saturating_add(READING_INTERVAL);
 
 /// Stands for the era of holds from another master. `roster.lua` ends any era for it.
 pub(crate) const UNKNOWN_ERA: &str = "?";
-
-/// Returns until when even a call with a short wait allows for the admission of a new hold. Its request was queued
-/// at `queued_at`, and its reply was read at `read_at`.
-///
-/// A client that was leaving needs up to four round trips: a reading and a `WAIT` to leave, and the same to enter.
-pub(crate) fn admission_deadline(queued_at: Timestamp, read_at: Timestamp) -> Timestamp {
-    read_at.after(read_at.since(queued_at).saturating_mul(4).min(USUAL_PAUSE))
-}
 
 /// Returns the roster of a server that is not a cluster node.
 pub(crate) fn roster_key(prefix: &str) -> String {

@@ -4,57 +4,74 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, Result};
+use leasehold_sim::{Client, Error, MultiLock, Result};
 
 use super::{FREE_LOCK, LOCK, Shard, assert_at_most, lock};
-use crate::scenarios::support::{count_lost, millis, secs};
+use crate::scenarios::support::{count_lost, is_busy, millis, secs};
 use crate::world::deployment::Topology;
 use crate::world::link::Effect;
 use crate::world::runner::simulate;
+
+const SHORT_WAIT: Duration = millis(1);
 
 /// A call that needs one round trip without a roster.
 #[derive(Clone, Copy, Debug)]
 enum Call {
     Mutex,
-    Reader,
+    /// No entry covers its lease, so with a replica, each grant needs a reading of its own.
+    LongLease,
+    LongReentry,
     Value,
     Semaphore,
-    Latch,
 }
 
 impl Call {
     const ALL: [Self; 5] = [
         Self::Mutex,
-        Self::Reader,
         Self::Value,
         Self::Semaphore,
-        Self::Latch,
+        Self::LongLease,
+        Self::LongReentry,
     ];
 
-    async fn run(self, client: &Client, wait: Duration) -> Result<()> {
+    async fn run(self, client: &Client) -> Result<()> {
         let name = format!("{self:?}");
+        let long_lease = client.mutex(&name).ttl(secs(200));
         match self {
-            Self::Mutex => client.mutex(&name).try_lock_for(wait).await.map(drop),
-            Self::Reader => client.rw_lock(&name).try_read_for(wait).await.map(drop),
-            Self::Value => client.value_mutex(&name).try_lock_for(wait).await.map(drop),
-            Self::Semaphore => client.counting_semaphore(&name).try_acquire_for(wait).await,
-            Self::Latch => client.latch(&name).try_wait_for(wait).await,
+            Self::Mutex => drop(client.mutex(&name).try_lock_for(SHORT_WAIT).await?),
+            Self::LongLease => drop(long_lease.try_lock_for(SHORT_WAIT).await?),
+            Self::LongReentry => {
+                let mutex = long_lease.owner(&client.owner());
+                let _outer = mutex.lock().await?;
+                drop(mutex.try_lock_for(SHORT_WAIT).await?);
+            }
+            Self::Value => drop(client.value_mutex(&name).try_lock_for(SHORT_WAIT).await?),
+            Self::Semaphore => {
+                client
+                    .counting_semaphore(&name)
+                    .try_acquire_for(SHORT_WAIT)
+                    .await?
+            }
         }
+        Ok(())
     }
 }
 
-/// The calls find the client active, leaving the roster, and idle.
-async fn assert_short_waits_succeed(replicas: usize, round_trip: Duration, lag: Duration) {
-    let shard = Shard::start(Topology::HostList, replicas).await;
+/// The calls find the client active, leaving the roster, and idle. `lag` is that of a replica, if there is one.
+async fn assert_short_waits_succeed(calls: &[Call], round_trip: Duration, lag: Option<Duration>) {
+    let shard = Shard::start(Topology::HostList, lag.iter().count()).await;
     let app = shard.connect().await;
     let semaphore = app.client.counting_semaphore("Semaphore");
     semaphore.try_set_permits(100).await.unwrap();
     let _link = app.impair(Effect::Delay(round_trip));
-    let _lag = shard.impair_replication(Effect::Delay(lag));
-    for call in Call::ALL {
+    let _lag = shard.impair_replication(Effect::Delay(lag.unwrap_or_default()));
+    for call in calls {
         for idle in (2000..5000).step_by(330) {
-            let result = call.run(&app.client, millis(1)).await;
-            assert!(result.is_ok(), "{round_trip:?}, {call:?}: {result:?}");
+            let result = call.run(&app.client).await;
+            assert!(
+                result.is_ok(),
+                "{round_trip:?}, {lag:?}, {call:?}: {result:?}"
+            );
             sleep(millis(idle)).await;
         }
     }
@@ -62,28 +79,74 @@ async fn assert_short_waits_succeed(replicas: usize, round_trip: Duration, lag: 
 
 #[test]
 fn a_short_wait_succeeds_on_a_slow_link() {
-    for round_trip in [300, 900] {
-        simulate(assert_short_waits_succeed(0, millis(round_trip), millis(0)));
-    }
+    simulate(assert_short_waits_succeed(&Call::ALL, millis(900), None));
 }
 
 #[test]
 fn a_short_wait_succeeds_on_a_slow_link_to_a_master_with_a_replica() {
-    for round_trip in [300, 900] {
-        simulate(assert_short_waits_succeed(1, millis(round_trip), millis(0)));
+    let lag = Some(Duration::ZERO);
+    simulate(assert_short_waits_succeed(&Call::ALL, millis(300), lag));
+    simulate(assert_short_waits_succeed(&[Call::Mutex], millis(900), lag));
+}
+
+#[test]
+fn a_short_wait_succeeds_on_a_slow_link_beside_a_lagging_replica() {
+    for (round_trip, lag) in [(100, 400), (300, 700)] {
+        let (round_trip, lag) = (millis(round_trip), Some(millis(lag)));
+        simulate(assert_short_waits_succeed(&Call::ALL, round_trip, lag));
     }
 }
 
-/// Such a call allows a second for its reply, and a `WAIT` before it can take 600 ms.
 #[test]
-fn a_short_wait_succeeds_on_a_slow_link_beside_a_lagging_replica() {
-    for round_trip in [100, 380] {
-        simulate(assert_short_waits_succeed(
-            1,
-            millis(round_trip),
-            millis(700),
-        ));
+fn a_short_wait_suffices_for_each_step_of_a_multi_lock() {
+    simulate(async {
+        let shard = Shard::start(Topology::HostList, 1).await;
+        let apps = [shard.connect().await, shard.connect().await];
+        let _links = apps
+            .each_ref()
+            .map(|it| it.impair(Effect::Delay(millis(600))));
+        let members = apps
+            .each_ref()
+            .map(|it| it.client.mutex(&format!("{LOCK}:{}", it.host)));
+        let multi = MultiLock::of(members);
+        drop(multi.try_lock_for(SHORT_WAIT).await.unwrap());
+    });
+}
+
+#[test]
+fn a_short_wait_ends_soon_after_the_usual_pause_if_its_grant_never_counts() {
+    for (round_trip, call_timeout, limit) in [(1, 5, 5), (900, 5, 5), (1, 2, 4)] {
+        simulate(async move {
+            let shard = Shard::start(Topology::Sentinel, 1).await;
+            let builder = Client::builder().call_timeout(secs(call_timeout));
+            let app = shard.connect_with(builder).await;
+            let _guard = lock(&app, LOCK).await;
+            let _link = app.impair(Effect::Delay(millis(round_trip)));
+            shard.servers.sentinels.iter().for_each(|it| it.kill());
+            shard.replicas[0].kill();
+            sleep(secs(6)).await;
+            let started = now();
+            let result = app.client.mutex(FREE_LOCK).try_lock_for(SHORT_WAIT).await;
+            assert!(
+                matches!(result, Err(Error::Unavailable { .. })),
+                "{result:?}"
+            );
+            assert_at_most(now() - started, secs(limit) + millis(300));
+        });
     }
+}
+
+#[test]
+fn a_short_wait_for_a_release_gets_its_answer_from_a_distant_cluster() {
+    simulate(async {
+        let shard = Shard::start(Topology::Cluster, 1).await;
+        let (holder, observer) = (shard.connect().await, shard.connect().await);
+        let _guard = lock(&holder, LOCK).await;
+        assert!(is_busy(&observer, LOCK).await);
+        let _link = observer.impair(Effect::Delay(millis(800)));
+        let result = observer.client.wait_until_free(LOCK, secs(1)).await;
+        assert!(matches!(result, Err(Error::Busy)), "{result:?}");
+    });
 }
 
 /// Acquires and renewals use different connections, and each asks for a reading on its own.

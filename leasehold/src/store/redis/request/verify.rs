@@ -8,7 +8,7 @@ use super::{Call, ReplyChecks, Request, Target};
 use crate::error::{Error, Result, UnavailableKind};
 use crate::model::Timestamp;
 use crate::model::grace::Claim;
-use crate::model::roster::{LossVerdict, admission_deadline};
+use crate::model::roster::LossVerdict;
 use crate::store::redis::grace::FailoverGrace;
 use crate::store::redis::io::codec::Trailer;
 use crate::store::redis::io::early_wait::Acknowledgment;
@@ -206,10 +206,8 @@ impl Request {
             let Some((roster, reply)) = self.grant(node, checks).filter(|it| applies(&it.1)) else {
                 continue;
             };
-            let mut deadline = self.decision_deadline(&target, checks);
-            if reply.lease.is_new {
-                deadline = deadline.max(admission_deadline(node.queued_at, Clock::Boot.now()));
-            }
+            let deadline = self.decision_deadline(&target, checks);
+            let deadline = deadline.max(options.admission_deadline.unwrap_or(deadline));
             let confirmed = Box::pin(roster.confirm(&node.session, reply, in_flight, deadline));
             if let Err(error) = confirmed.await {
                 return Outcome::Unknown(for_each_hold(error, checks).with_unknown_outcome());

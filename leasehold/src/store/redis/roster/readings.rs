@@ -13,7 +13,7 @@ use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::model::roster::{
     Checked, EraId, FLOOR, LAPSE, Member, PAUSE_INTERVAL, Question, READING_INTERVAL, Reading,
-    roster_key,
+    USUAL_PAUSE, roster_key,
 };
 use crate::store::redis::error::{self, Subject};
 use crate::store::redis::grace::marker::key_in_cluster;
@@ -91,8 +91,8 @@ impl Roster {
                 }
                 Step::Read(session, question, action) => {
                     let started = Clock::Boot.now();
-                    // A slow link would otherwise abandon each reading for the next request.
-                    let patience = PAUSE_INTERVAL.max(last_duration * 2);
+                    // On a slow link, a fixed time would let requests abandon every reading.
+                    let patience = (last_duration * 2).clamp(PAUSE_INTERVAL, USUAL_PAUSE);
                     tokio::select! {
                         biased;
                         () = self.read(&*session, &question, action) => self.changed.send_replace(()),
