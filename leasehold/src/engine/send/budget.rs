@@ -20,7 +20,7 @@
 //! | `min_retry_end` | Until when the first retries of an outage may run, even after `retry_end` |
 //! | `outage_end` | When the current outage reaches the caller's limit |
 //! | `give_up_at` | The later of the two ends of the retries, but at most `outage_end` |
-//! | `admission_deadline` | Until when a grant may wait for the roster: [`USUAL_PAUSE`] after `retry_end`, or after the first request's time |
+//! | `admission_deadline` | Until when the grant of a bounded call may wait for the roster: [`USUAL_PAUSE`] after `retry_end` or the first request's time, within the call timeout |
 
 use std::time::Duration;
 
@@ -199,10 +199,15 @@ impl Budget {
         // Time out like any other call, so that the queued waiters learn of an unresponsive store.
         let limit = now.after(shared.call_timeout);
         let deadline = end.min(limit);
-        let admission_deadline = (retry_end != Timestamp::NEVER).then(|| {
-            let first_end = self.started.after(shared.min_request_time);
-            retry_end.max(first_end).after(USUAL_PAUSE).min(limit)
-        });
+        let first_end = self.started.after(shared.min_request_time);
+        let admission_end = retry_end.max(first_end).after(USUAL_PAUSE);
+        let admission_deadline = match self.limit {
+            WaitLimit::NoWait { .. } => {
+                Some(admission_end.min(self.started.after(shared.call_timeout)))
+            }
+            WaitLimit::Timeout(_) => Some(admission_end.min(limit)),
+            WaitLimit::Unbounded { .. } => None,
+        };
         RequestTime {
             deadline,
             admission_deadline,

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold_sim::sim::time::{now, sleep};
-use leasehold_sim::{Client, Error, MultiLock, Result};
+use leasehold_sim::{Client, ClientBuilder, Error, MultiLock, MutexGuard, Result};
 
 use super::{FREE_LOCK, LOCK, Shard, assert_at_most, lock};
-use crate::scenarios::support::{count_lost, is_busy, millis, secs};
+use crate::scenarios::support::{App, count_lost, is_busy, millis, secs};
 use crate::world::deployment::Topology;
-use crate::world::link::Effect;
+use crate::world::link::{Effect, Scope};
 use crate::world::runner::simulate;
+use crate::world::wire;
 
 const SHORT_WAIT: Duration = millis(1);
 
@@ -113,18 +114,24 @@ fn a_short_wait_suffices_for_each_step_of_a_multi_lock() {
     });
 }
 
+/// Returns a client whose master has lost its replica and all sentinels, so that no grant counts.
+async fn client_without_evidence(builder: ClientBuilder) -> (App, MutexGuard) {
+    let shard = Shard::start(Topology::Sentinel, 1).await;
+    let app = shard.connect_with(builder).await;
+    let guard = lock(&app, LOCK).await;
+    shard.servers.sentinels.iter().for_each(|it| it.kill());
+    shard.replicas[0].kill();
+    sleep(secs(6)).await;
+    (app, guard)
+}
+
 #[test]
 fn a_short_wait_ends_soon_after_the_usual_pause_if_its_grant_never_counts() {
     for (round_trip, call_timeout, limit) in [(1, 5, 5), (900, 5, 5), (1, 2, 4)] {
         simulate(async move {
-            let shard = Shard::start(Topology::Sentinel, 1).await;
             let builder = Client::builder().call_timeout(secs(call_timeout));
-            let app = shard.connect_with(builder).await;
-            let _guard = lock(&app, LOCK).await;
+            let (app, _guard) = client_without_evidence(builder).await;
             let _link = app.impair(Effect::Delay(millis(round_trip)));
-            shard.servers.sentinels.iter().for_each(|it| it.kill());
-            shard.replicas[0].kill();
-            sleep(secs(6)).await;
             let started = now();
             let result = app.client.mutex(FREE_LOCK).try_lock_for(SHORT_WAIT).await;
             assert!(
@@ -134,6 +141,21 @@ fn a_short_wait_ends_soon_after_the_usual_pause_if_its_grant_never_counts() {
             assert_at_most(now() - started, secs(limit) + millis(300));
         });
     }
+}
+
+#[test]
+fn try_lock_ends_with_the_call_timeout_if_the_grant_of_its_retry_never_counts() {
+    simulate(async {
+        let (app, _guard) = client_without_evidence(Client::builder()).await;
+        let (mutex, started) = (app.client.mutex(FREE_LOCK), now());
+        let reset = async {
+            sleep(secs(3)).await;
+            wire::cut(Scope::Host(app.host));
+        };
+        let (result, ()) = tokio::join!(mutex.try_lock(), reset);
+        assert!(result.is_err());
+        assert_at_most(now() - started, millis(5300));
+    });
 }
 
 #[test]
