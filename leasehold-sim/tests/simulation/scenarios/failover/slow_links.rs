@@ -48,10 +48,8 @@ impl Call {
             }
             Self::Value => drop(client.value_mutex(&name).try_lock_for(SHORT_WAIT).await?),
             Self::Semaphore => {
-                client
-                    .counting_semaphore(&name)
-                    .try_acquire_for(SHORT_WAIT)
-                    .await?
+                let semaphore = client.counting_semaphore(&name);
+                semaphore.try_acquire_for(SHORT_WAIT).await?;
             }
         }
         Ok(())
