@@ -21,10 +21,11 @@ start_background_parts() {
     set +m
 }
 
-# Prints the output of each part, and fails if the part has failed.
+# Prints the output of each named part that has been started, and fails if the part has failed.
 wait_for_background_parts() {
     local part status
-    for part in "${!background_groups[@]}"; do
+    for part in "$@"; do
+        [ -n "${background_groups[$part]:-}" ] || continue
         echo "check: waiting for $part"
         status=0
         wait "${background_groups[$part]}" || status=$?
