@@ -39,7 +39,9 @@ pub(super) fn new(seed: u64) -> Plan {
         faults.push(ServerFault::FlushInMigration);
     }
     plan.server_faults = some_of(&faults, one_of(&[1, 1, 2, 4]));
-    plan.has_empty_master =
-        plan.server_faults.contains(&ServerFault::FlushInMigration) && one_in(2);
+    // That master has no replica for a client to wait for.
+    plan.has_empty_master = plan.server_faults.contains(&ServerFault::FlushInMigration)
+        && one_in(2)
+        && !plan.waits_for_replica;
     plan
 }
