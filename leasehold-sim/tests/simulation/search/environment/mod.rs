@@ -90,8 +90,11 @@ impl Plan {
 
     /// Fails if `lease` has ended, unless the fault or the resolver explains that.
     fn check_not_lost(&self, lease: &Lease, aftermath: &Aftermath) {
+        let lookups_fail = !matches!(self.resolver, Behavior::AnswersAfter(_));
         let lacks_addresses = match self.fault {
-            Fault::MovedName => !matches!(self.resolver, Behavior::AnswersAfter(_)),
+            Fault::MovedName => lookups_fail,
+            // The new master lacks a replica, so by default only a new lookup shows that it is still the master.
+            Fault::Demotion => lookups_fail && !self.has_grace,
             Fault::RestartedSentinels => self.resolver != Behavior::HEALTHY,
             _ => false,
         };
