@@ -31,7 +31,7 @@ use std::time::Duration;
 use leasehold_sim::sim::Host;
 use leasehold_sim::sim::dns::{self, Behavior};
 use leasehold_sim::sim::time::{now, sleep, timeout};
-use leasehold_sim::{Client, ClientBuilder, Lease, OptionalExtension, testing};
+use leasehold_sim::{Client, ClientBuilder, Lease, Loss, OptionalExtension, testing};
 
 use super::draw::{any_scale, one_in, one_of, up_to};
 use crate::world::link::{Effect, Scope};
@@ -94,7 +94,9 @@ impl Plan {
         let lacks_addresses = match self.fault {
             Fault::MovedName => lookups_fail,
             // The new master lacks a replica, so by default only a new lookup shows that it is still the master.
-            Fault::Demotion => lookups_fail && !self.has_grace,
+            Fault::Demotion => {
+                lookups_fail && !self.has_grace && lease.loss() == Some(Loss::Expired)
+            }
             Fault::RestartedSentinels => self.resolver != Behavior::HEALTHY,
             _ => false,
         };
