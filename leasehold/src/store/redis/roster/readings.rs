@@ -60,6 +60,11 @@ impl State {
             .filter_map(Weak::upgrade)
             .find(|it| it.connection().is_open())
     }
+
+    /// Returns `true` if a request has used the client since it began to leave.
+    fn stays(&self) -> bool {
+        !self.has_departed() && self.member.as_ref().is_some_and(Member::is_used_again)
+    }
 }
 
 impl Roster {
@@ -343,15 +348,16 @@ impl Roster {
                 member.on_left(reading, sent_at, now);
                 member.may_be_remembered_for(state.standing.entry_reach(), now);
             }
-            state.standing.awaited_on_leaving(state.has_departed())
+            let replicas = state.standing.awaited_on_leaving(state.has_departed());
+            // The replicas must acknowledge the next entry of a client that stays, and the deletion precedes that.
+            replicas.filter(|_| !state.stays())
         };
         // A replica that lacks the deletion may have been promoted, and the next reading would then show a doubt.
         let wait = OptionFuture::from(replicas.map(|it| self.wait_for_replicas(connection, it)));
         let is_replicated = wait.await.unwrap_or(true);
         let state = &mut *self.state.lock();
         state.failure = None;
-        let is_used = state.member.as_ref().is_some_and(Member::is_used_again);
-        if is_replicated && (state.has_departed() || !is_used) {
+        if is_replicated && !state.stays() {
             state.become_idle();
         }
     }
