@@ -20,7 +20,7 @@
 //! | `min_retry_end` | Until when the first retries of an outage may run, even after `retry_end` |
 //! | `outage_end` | When the current outage reaches the caller's limit |
 //! | `give_up_at` | The later of the two ends of the retries, but at most `outage_end` |
-//! | `admission_deadline` | Until when the grant of a bounded call may wait for the roster: [`USUAL_PAUSE`] after `retry_end` or the first request's time, within the call timeout |
+//! | `admission_deadline` | Until when a grant may wait for the roster, even after its deadline: [`USUAL_PAUSE`] after `wait_end` or the request's minimum time, within the call timeout |
 
 use std::time::Duration;
 
@@ -199,22 +199,27 @@ impl Budget {
         // Time out like any other call, so that the queued waiters learn of an unresponsive store.
         let limit = now.after(shared.call_timeout);
         let deadline = end.min(limit);
-        let first_end = self.started.after(shared.min_request_time);
-        let admission_end = retry_end.max(first_end).after(USUAL_PAUSE);
-        let admission_deadline = match self.limit {
-            WaitLimit::NoWait { .. } => {
-                Some(admission_end.min(self.started.after(shared.call_timeout)))
-            }
-            WaitLimit::Timeout(_) => Some(admission_end.min(limit)),
-            WaitLimit::Unbounded { .. } => None,
-        };
         RequestTime {
             deadline,
-            admission_deadline,
+            admission_deadline: Some(self.admission_deadline(shared, now)),
             // The time beyond the caller's wait is only for a connection attempt and a reply. After a
             // stall, the latest attempt may be as old as the latest request.
             fail_fast: deadline > retry_end && !is_stale,
         }
+    }
+
+    /// Returns until when the grant of a request that is sent `now` may wait for the roster, even after its deadline.
+    fn admission_deadline(&self, shared: &Shared, now: Timestamp) -> Timestamp {
+        // The retries of an outage share this time.
+        let since = self.failing_since().unwrap_or(now);
+        let reply_end = since.after(shared.min_request_time);
+        let (end, call_start) = match self.limit {
+            WaitLimit::Timeout(_) => (reply_end.max(self.wait_end()), now),
+            WaitLimit::NoWait { .. } if self.pause_end.is_none() => (reply_end, self.started),
+            WaitLimit::NoWait { .. } | WaitLimit::Unbounded { .. } => (reply_end, now),
+        };
+        let limit = call_start.after(shared.call_timeout);
+        end.after(USUAL_PAUSE).min(limit)
     }
 
     /// Returns the sleep after the transient failure of a request from `sent_at`, or `error` if there
