@@ -110,6 +110,12 @@ impl Shared {
         Error::timeout(duration).at(self.address.as_ref())
     }
 
+    /// Returns `true` if a request for `name` may have been slow in the `last` time although the store replies.
+    pub(crate) fn is_delayed_by_roster(&self, name: &Name, last: Duration) -> bool {
+        let (grace, since) = (self.store.grace(), self.clock.now().before(last));
+        grace.is_some_and(|it| it.has_delayed(name, since))
+    }
+
     /// Returns the deadline of a call that starts now.
     pub(crate) fn call_deadline(&self) -> Timestamp {
         self.clock.now().after(self.call_timeout)

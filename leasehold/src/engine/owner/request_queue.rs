@@ -118,7 +118,7 @@ impl RequestQueue {
 
     /// Waits for the earlier requests for the lock `name`, which may be waiting for a connection.
     ///
-    /// Extends `time` while they succeed or a caller is polled late, because neither is an outage.
+    /// Extends `time` while they succeed or wait for the roster, or a caller is polled late. None of these is an outage.
     pub(in crate::engine) async fn permit(
         &self,
         shared: &Shared,
@@ -130,14 +130,17 @@ impl RequestQueue {
             Ok(permit) => return Ok(permit),
             Err(permit) => permit,
         };
+        let (deadline, fail_fast) = (time.deadline, time.fail_fast);
         let wait = async {
             tokio::select! {
                 biased;
-                result = permit.wait(shared, &mut time.deadline) => result,
-                error = shared.connect_error(name), if time.fail_fast => Err(error.into()),
+                result = permit.wait(shared, name, time) => result,
+                error = shared.connect_error(name), if fail_fast => Err(error.into()),
             }
         };
         Box::pin(wait).await?;
+        let extension = time.deadline.since(deadline);
+        time.admission_deadline = time.admission_deadline.map(|it| it.after(extension));
         Ok(permit)
     }
 }
@@ -164,8 +167,13 @@ pub(in crate::engine) struct RequestPermit<'a> {
 }
 
 impl RequestPermit<'_> {
-    async fn wait(&self, shared: &Shared, deadline: &mut Timestamp) -> Result<(), Interrupted> {
-        let clock = shared.clock;
+    async fn wait(
+        &self,
+        shared: &Shared,
+        name: &Name,
+        time: &mut RequestTime,
+    ) -> Result<(), Interrupted> {
+        let (clock, deadline) = (shared.clock, &mut time.deadline);
         let mut was_queued = false;
         loop {
             // Doing this in every poll would spin if the sender is in the same task.
@@ -200,9 +208,11 @@ impl RequestPermit<'_> {
             });
             let result = clock.timeout_at(next_check, started).await;
             let now = clock.now();
+            let is_delayed = time.admission_deadline.is_some_and(|it| now < it)
+                && shared.is_delayed_by_roster(name, STALL_TIME);
             let state = self.queue.0.lock();
             let is_late = now.since(next_check) >= STALL_TIME;
-            if state.successes > successes || is_late || state.is_sender_late(now) {
+            if state.successes > successes || is_delayed || is_late || state.is_sender_late(now) {
                 let request_time = shared.min_request_time.min(shared.call_timeout);
                 *deadline = now.after(request_time).max(*deadline);
             }

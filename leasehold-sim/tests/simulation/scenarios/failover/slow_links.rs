@@ -24,15 +24,17 @@ enum Call {
     LongReentry,
     Value,
     Semaphore,
+    ShortOutage,
 }
 
 impl Call {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::Mutex,
         Self::Value,
         Self::Semaphore,
         Self::LongLease,
         Self::LongReentry,
+        Self::ShortOutage,
     ];
 
     async fn run(self, client: &Client) -> Result<()> {
@@ -51,20 +53,21 @@ impl Call {
                 let semaphore = client.counting_semaphore(&name);
                 semaphore.try_acquire_for(SHORT_WAIT).await?;
             }
+            Self::ShortOutage => drop(client.mutex(&name).outage(secs(1)).lock().await?),
         }
         Ok(())
     }
 }
 
 /// The calls find the client active, leaving the roster, and idle. `lag` is that of a replica, if there is one.
-async fn assert_short_waits_succeed(calls: &[Call], round_trip: Duration, lag: Option<Duration>) {
+async fn assert_calls_succeed(builder: ClientBuilder, round_trip: Duration, lag: Option<Duration>) {
     let shard = Shard::start(Topology::HostList, lag.iter().count()).await;
-    let app = shard.connect().await;
+    let app = shard.connect_with(builder).await;
     let semaphore = app.client.counting_semaphore("Semaphore");
     semaphore.try_set_permits(100).await.unwrap();
     let _link = app.impair(Effect::Delay(round_trip));
     let _lag = shard.impair_replication(Effect::Delay(lag.unwrap_or_default()));
-    for call in calls {
+    for call in Call::ALL {
         for idle in (2000..5000).step_by(330) {
             let result = call.run(&app.client).await;
             assert!(
@@ -78,21 +81,107 @@ async fn assert_short_waits_succeed(calls: &[Call], round_trip: Duration, lag: O
 
 #[test]
 fn a_short_wait_succeeds_on_a_slow_link() {
-    simulate(assert_short_waits_succeed(&Call::ALL, millis(900), None));
+    simulate(assert_calls_succeed(Client::builder(), millis(900), None));
 }
 
 #[test]
 fn a_short_wait_succeeds_on_a_slow_link_to_a_master_with_a_replica() {
-    let lag = Some(Duration::ZERO);
-    simulate(assert_short_waits_succeed(&Call::ALL, millis(300), lag));
-    simulate(assert_short_waits_succeed(&[Call::Mutex], millis(900), lag));
+    for round_trip in [millis(300), millis(900)] {
+        let lag = Some(Duration::ZERO);
+        simulate(assert_calls_succeed(Client::builder(), round_trip, lag));
+    }
 }
 
 #[test]
 fn a_short_wait_succeeds_on_a_slow_link_beside_a_lagging_replica() {
-    for (round_trip, lag) in [(100, 400), (300, 700)] {
+    for (round_trip, lag) in [(100, 400), (300, 700), (380, 700), (450, 700), (900, 700)] {
         let (round_trip, lag) = (millis(round_trip), Some(millis(lag)));
-        simulate(assert_short_waits_succeed(&Call::ALL, round_trip, lag));
+        simulate(assert_calls_succeed(Client::builder(), round_trip, lag));
+    }
+}
+
+#[test]
+fn a_lagging_replica_fails_no_call_of_a_client_with_short_timeouts() {
+    for lag in [millis(400), millis(700)] {
+        for builder in [
+            Client::builder().call_timeout(millis(200)),
+            Client::builder().min_request_time(millis(200)),
+        ] {
+            simulate(assert_calls_succeed(builder, millis(10), Some(lag)));
+        }
+    }
+}
+
+/// Returns a client that has left the roster. The times are in milliseconds.
+async fn idle_client(round_trip: u64, lag: u64) -> (Shard, App, impl Sized) {
+    let shard = Shard::start(Topology::HostList, 1).await;
+    let app = shard.connect().await;
+    drop(lock(&app, FREE_LOCK).await);
+    sleep(secs(5)).await;
+    let link = app.impair(Effect::Delay(millis(round_trip)));
+    let lag = shard.impair_replication(Effect::Delay(millis(lag)));
+    (shard, app, (link, lag))
+}
+
+/// The first lock of one task causes a `WAIT`, and the calls of another start at each time after it.
+#[test]
+fn a_lagging_replica_fails_no_call_that_shares_the_connection() {
+    simulate(async {
+        let shard = Shard::start(Topology::HostList, 1).await;
+        let (holder, app) = (shard.connect().await, shard.connect().await);
+        let delays = (0..1200).step_by(50);
+        let names = Vec::from_iter(delays.clone().map(|it| format!("{LOCK}:{it}")));
+        let _guards = join_all(names.iter().map(|name| lock(&holder, name))).await;
+        assert!(is_busy(&app, &names[0]).await);
+        sleep(secs(5)).await;
+        let _link = app.impair(Effect::Delay(millis(450)));
+        let _lag = shard.impair_replication(Effect::Delay(millis(700)));
+        let observe = async |(delay, name): (u64, &String)| {
+            sleep(millis(delay)).await;
+            let mutex = app.client.mutex(name);
+            let (free, acquired) = tokio::join!(
+                app.client.wait_until_free(name, SHORT_WAIT),
+                mutex.try_lock_for(SHORT_WAIT),
+            );
+            for result in [free, acquired.map(drop)] {
+                assert!(matches!(result, Err(Error::Busy)), "{delay}: {result:?}");
+            }
+        };
+        let observers = join_all(delays.zip(&names).map(observe));
+        drop(tokio::join!(lock(&app, FREE_LOCK), observers));
+    });
+}
+
+#[test]
+fn a_call_behind_one_that_waits_for_the_replicas_gets_the_lock_or_finds_it_busy() {
+    for (round_trip, lag) in [(1, 400), (1, 700), (200, 0)] {
+        for wait in (100..1000).step_by(200) {
+            simulate(async move {
+                let (_shard, app, _impairments) = idle_client(round_trip, lag).await;
+                let mutex = app.client.mutex(LOCK);
+                let second = async { mutex.try_lock_for(millis(wait)).await.map(drop) };
+                let (_guard, result) = tokio::join!(mutex.lock(), second);
+                assert!(
+                    matches!(result, Ok(()) | Err(Error::Busy)),
+                    "{round_trip}, {lag}, {wait}: {result:?}"
+                );
+            });
+        }
+    }
+}
+
+#[test]
+fn a_reentry_succeeds_behind_one_that_waits_for_the_replicas() {
+    for (round_trip, lag) in [(450, 0), (450, 700), (900, 400)] {
+        simulate(async move {
+            let (_shard, app, _impairments) = idle_client(round_trip, lag).await;
+            let mutex = app.client.mutex(LOCK).ttl(secs(200));
+            let mutex = mutex.owner(&app.client.owner());
+            let calls = [(); 2].map(|()| mutex.try_lock_for(SHORT_WAIT));
+            for result in join_all(calls).await {
+                assert!(result.is_ok(), "{round_trip}, {lag}: {result:?}");
+            }
+        });
     }
 }
 

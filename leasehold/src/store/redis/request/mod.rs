@@ -645,6 +645,7 @@ impl Request {
             target.acknowledgment = reply.acknowledgment.take();
         }
         let queued_at = target.queued_at;
+        let delay = target.session.connection.blocking.delay_since(queued_at);
         let step = match reply {
             Ok(reply) if reply.is_merged => self.on_merged_reply(call, target, reply.into_last()),
             Ok(mut reply) if is_native => self.on_native_reply(call, target, &mut reply.values),
@@ -656,9 +657,11 @@ impl Request {
         };
         if self.options.may_be_read_late && matches!(step, Step::Send(..) | Step::Verify(..)) {
             let (now, deadline) = (Clock::Boot.now(), self.options.deadline);
-            if now >= deadline {
-                self.options.deadline = now.after(deadline.since(queued_at));
-            }
+            self.options.deadline = if now >= deadline {
+                now.after(deadline.since(queued_at))
+            } else {
+                deadline.after(delay)
+            };
         }
         step
     }

@@ -60,15 +60,14 @@ impl Roster {
     /// Waits briefly until `replicas` replicas have the reading that has just been taken on `connection`. Returns
     /// `true` if they have.
     pub(super) async fn wait_for_replicas(&self, connection: &Connection, replicas: u32) -> bool {
-        let mut has_succeeded = true;
+        let (mut has_succeeded, started) = (true, Clock::Boot.now());
         if !self.state.lock().server.lacks_wait {
-            // `WAIT` blocks the connection, and the shortest call allows a second for its reply.
+            // `WAIT` blocks the connection, and so delays the other calls and the next reading.
             let timeout =
                 wait::max_timeout(connection.response_timeout()).min(READING_INTERVAL / 2);
             let request = wait::command(replicas, timeout);
-            let reply = connection
-                .send(&request, Priority::Urgent, Timestamp::NEVER)
-                .await;
+            let reply = connection.send(&request, Priority::Urgent, Timestamp::NEVER);
+            let reply = connection.blocking.during(timeout, reply).await;
             let mut count = reply.and_then(|reply| wait::finish(&connection.handle, reply));
             if let Err(Error::Protocol(_)) = count {
                 // A server that has become a replica rejects or interrupts `WAIT`.
@@ -87,13 +86,11 @@ impl Roster {
             }
         }
         let state = &mut *self.state.lock();
+        let now = Clock::Boot.now();
+        state.waited += now.since(started);
         state.standing.on_wait(has_succeeded);
         let lease = state.member.as_ref().map(Member::longest_lease);
-        state.report_admission(
-            &connection.server,
-            lease.unwrap_or_default(),
-            Clock::Boot.now(),
-        );
+        state.report_admission(&connection.server, lease.unwrap_or_default(), now);
         has_succeeded
     }
 

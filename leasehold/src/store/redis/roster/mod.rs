@@ -56,6 +56,8 @@ pub(crate) struct Roster {
     wanted: Notify,
     /// Changes after each reading and check, and with each connection.
     changed: watch::Sender<()>,
+    /// Each request shares this while its reply waits for a decision.
+    undecided: Arc<()>,
 }
 
 #[derive(Default)]
@@ -77,6 +79,8 @@ struct State {
     departure: Option<Departure>,
     /// A handshake has listed a replica.
     has_had_replicas: bool,
+    /// The total time from each `WAIT` until its reply.
+    waited: Duration,
     /// Each era that a caller is using shares this.
     watch: Arc<()>,
 }
@@ -197,6 +201,7 @@ impl Roster {
             events: Arc::clone(events),
             wanted: Notify::new(),
             changed: watch::Sender::new(()),
+            undecided: Arc::default(),
         })
     }
 
@@ -339,6 +344,8 @@ impl Roster {
     }
 
     /// Calls `decide` until it has a result, and meanwhile asks for a reading from `read_at` or later.
+    ///
+    /// The time for the replicas does not count toward the `deadline`.
     async fn await_decision<T>(
         &self,
         session: &Arc<impl Link>,
@@ -348,8 +355,10 @@ impl Roster {
     ) -> Result<T> {
         let connection = session.connection();
         let mut changed = self.changed.subscribe();
+        let _undecided = Arc::clone(&self.undecided);
+        let waited_before = self.state.lock().waited;
         loop {
-            {
+            let waited = {
                 let (mut state, now) = (self.state.lock(), Clock::Boot.now());
                 if let Some(result) = decide(&mut state, now) {
                     return Ok(result);
@@ -358,12 +367,13 @@ impl Roster {
                     return Err(error.clone());
                 }
                 self.want_reading(&mut state, session, read_at);
-            }
+                state.waited.saturating_sub(waited_before)
+            };
             tokio::select! {
                 biased;
                 _ = changed.changed() => {}
                 () = connection.handle.driver.stopped() => {}
-                () = Clock::Boot.sleep_until(deadline) => {
+                () = connection.blocking.expiry(read_at, deadline.after(waited)) => {
                     let cause = self.state.lock().explain_wait(&connection.server);
                     return Err(cause.unwrap_or_else(|| connection.timeout(deadline.since(read_at))));
                 }
@@ -375,6 +385,13 @@ impl Roster {
                 )));
             }
         }
+    }
+
+    /// Returns `true` if a reply is waiting for a decision, or if a `WAIT` has delayed requests since this time.
+    pub(super) fn has_delayed(&self, since: Timestamp) -> bool {
+        let main = self.state.lock().main.as_ref().and_then(Weak::upgrade);
+        Arc::strong_count(&self.undecided) > 1
+            || main.is_some_and(|it| !it.connection().blocking.delay_since(since).is_zero())
     }
 
     fn want_reading(&self, state: &mut State, session: &Arc<impl Link>, from: Timestamp) {

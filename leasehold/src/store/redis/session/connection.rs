@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use super::blocking::Blocking;
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::store::Clock;
@@ -38,6 +39,7 @@ pub(crate) struct Connection {
     pub(crate) capabilities: Capabilities,
     response_timeout: Duration,
     pub(crate) handle: Handle,
+    pub(crate) blocking: Blocking,
     alarm: Arc<Alarm>,
 }
 
@@ -56,6 +58,7 @@ impl Connection {
             capabilities,
             response_timeout,
             handle,
+            blocking: Blocking::default(),
             alarm,
         }
     }
@@ -134,10 +137,13 @@ impl Connection {
         queued_at: Timestamp,
         deadline: Timestamp,
     ) -> Result<Reply> {
-        let reply = Clock::Boot.timeout_at(deadline, self.handle.receive(pending));
-        let reply = reply
-            .await
-            .ok_or_else(|| self.timeout(deadline.since(queued_at)))?;
+        let reply = tokio::select! {
+            biased;
+            reply = self.handle.receive(pending) => reply,
+            () = self.blocking.expiry(queued_at, deadline) => {
+                return Err(self.timeout(deadline.since(queued_at)));
+            }
+        };
         reply.map_err(|cause| {
             // The task may still be ending, and a retry must not find the connection open.
             self.close();

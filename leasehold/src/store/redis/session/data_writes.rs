@@ -102,12 +102,17 @@ impl State {
     /// Returns `None` if the connection has ended, or the server is a replica.
     async fn send(&self, query: Query) -> Option<Sample> {
         let (connection, mut pipeline) = (&self.connection, Commands::default());
+        let timeout = PAUSE_INTERVAL / 5;
         if let Some(replicas) = query.awaited {
-            pipeline.append(&wait::command(replicas, PAUSE_INTERVAL / 5));
+            pipeline.append(&wait::command(replicas, timeout));
         }
         pipeline.cmd(&["INFO", "replication"]);
         let replies = connection.send_pipeline(&pipeline, Priority::High, Timestamp::NEVER);
-        let mut replies = replies.await.ok()?;
+        let replies = match query.awaited {
+            Some(_) => connection.blocking.during(timeout, replies).await,
+            None => replies.await,
+        };
+        let mut replies = replies.ok()?;
         let mut sample = parse(&replies.pop()?)?;
         // A `WAIT` that the server refuses counts as one that has failed.
         sample.acknowledged = replies

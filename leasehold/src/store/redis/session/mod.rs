@@ -1,5 +1,6 @@
 //! A command connection to a master, and the state that lasts as long as it does.
 
+mod blocking;
 pub(super) mod connection;
 pub(super) mod data_writes;
 pub(super) mod demotion;
