@@ -204,7 +204,8 @@ impl ClientBuilder {
 
     /// Sets the timeout, including retries, for calls that do not wait for a lock.
     ///
-    /// Defaults to 5 seconds.
+    /// Defaults to 5 seconds. A call can take longer during a [pause](crate::manual::failover#during-a-pause), or
+    /// while the client waits for the replicas.
     #[doc(alias = "operation_timeout")]
     #[must_use]
     pub fn call_timeout(mut self, timeout: Duration) -> Self {

@@ -34,7 +34,9 @@ impl Acquisition<'_> {
         match is_admitted.map_err(|error| error.at(shared.address.as_ref())) {
             Ok(true) => Phase::Ready,
             Ok(false) => self.on_timeout(),
-            Err(_) if waiter.is_behind_roster(shared, name) => self.on_timeout(),
+            Err(_) if waiter.times_out_behind_roster(shared, name, self.budget) => {
+                self.on_timeout()
+            }
             // Boxed, because every queued call would otherwise need room for it.
             Err(error) => match Box::pin(waiter.check_outage(shared, self.budget)).await {
                 // The head has no error to share while it waits for a connection. If connecting has

@@ -14,6 +14,7 @@ use super::recent_releases::RecentReleases;
 use super::repeats::Repeats;
 use super::shutdown::Shutdown;
 use super::suspension::StoppedTime;
+use crate::engine::spec::request::MIN_REQUEST_TIME;
 use crate::error::{Error, Refusal, Result};
 use crate::model::{Name, Timestamp, Ttl, grace};
 use crate::store::{Clock, Purpose, RequestOptions, Store};
@@ -110,10 +111,32 @@ impl Shared {
         Error::timeout(duration).at(self.address.as_ref())
     }
 
-    /// Returns `true` if a request for `name` may have been slow in the `last` time although the store replies.
-    pub(crate) fn is_delayed_by_roster(&self, name: &Name, last: Duration) -> bool {
-        let (grace, since) = (self.store.grace(), self.clock.now().before(last));
+    /// Returns `true` if the roster of the lock `name` is delaying requests, or has done so at most `age` ago.
+    pub(crate) fn is_delayed_by_roster(&self, name: &Name, age: Duration) -> bool {
+        let (grace, since) = (self.store.grace(), self.clock.now().before(age));
         grace.is_some_and(|it| it.has_delayed(name, since))
+    }
+
+    /// Awaits the `result` of another task's request for `name` until `deadline`, or longer if the roster delays it.
+    pub(crate) async fn await_request<T>(
+        &self,
+        name: &Name,
+        deadline: Timestamp,
+        result: impl Future<Output = T>,
+    ) -> Option<T> {
+        let expiry = async {
+            self.clock.sleep_until(deadline).await;
+            if self.is_delayed_by_roster(name, MIN_REQUEST_TIME) {
+                self.clock
+                    .sleep_until(deadline.after(MIN_REQUEST_TIME))
+                    .await;
+            }
+        };
+        tokio::select! {
+            biased;
+            result = result => Some(result),
+            () = expiry => None,
+        }
     }
 
     /// Returns the deadline of a call that starts now.

@@ -54,7 +54,10 @@ pub(super) async fn read(
                 .spawn(serve(Arc::clone(shared), Arc::clone(tables), key.clone()));
         }
         async move {
-            match shared.clock.timeout_at(deadline.after(GRACE), reply).await {
+            match shared
+                .await_request(name, deadline.after(GRACE), reply)
+                .await
+            {
                 Some(Ok(result)) => result.into(),
                 Some(Err(_)) | None => Outcome::NotExecuted(shared.timeout(limit)),
             }

@@ -339,6 +339,17 @@ impl Member {
         Some(self.used_at) >= self.asked_at
     }
 
+    /// Returns `true` if the entry may have lapsed or been flushed before the next `reading`, which has arrived `now`.
+    pub(crate) fn may_have_lost_entry(&self, reading: &Reading, now: Timestamp) -> bool {
+        self.latest.as_ref().is_some_and(|latest| {
+            if latest.reading.era == reading.era {
+                now > latest.sent_at.after(LAPSE)
+            } else {
+                reading.cause != Cause::Restart
+            }
+        })
+    }
+
     /// Applies the `reading` that answers a `question` from `sent_at`.
     pub(crate) fn on_reading(
         &mut self,

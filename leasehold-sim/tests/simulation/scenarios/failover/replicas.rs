@@ -11,6 +11,7 @@ use crate::world::deployment::Topology;
 use crate::world::link::{Effect, Scope};
 use crate::world::runner::simulate;
 use crate::world::timeline::count_warnings;
+use crate::world::trap::{Point, Trap};
 use crate::world::wire;
 
 /// Checks for `seconds` that an active client does not wait, and that a new one gets a lock.
@@ -176,6 +177,34 @@ fn a_client_becomes_idle_although_its_replica_keeps_lagging() {
             assert_eq!(fields().await, without_entries);
             sleep(millis(700)).await;
         }
+    });
+}
+
+/// The client misses the reply that reports its new entry, and the replica never gets that entry.
+#[test]
+fn an_entry_needs_the_replicas_although_the_reply_to_its_first_reading_was_lost() {
+    simulate(async {
+        let shard = Shard::start(Topology::HostList, 1).await;
+        let fields = || shard.master.query::<u32>(&["HLEN", "leasehold:roster"]);
+        let without_entries = fields().await;
+        let app = shard.connect().await;
+        let host = Scope::Host(app.host);
+        time_to_lock(&app).await;
+        let link = app.impair(Effect::Delay(millis(100)));
+        while fields().await > without_entries {
+            sleep(millis(10)).await;
+        }
+        sleep(millis(10)).await;
+        let _silence = shard.impair_replication(Effect::Silence);
+        let reading = wire::set(Trap::new(host, vec!["read".into()], Point::AfterExecution));
+        let lose_reply = async {
+            reading.await;
+            sleep(millis(100)).await;
+            drop(link);
+            wire::cut(host);
+        };
+        let (time, ()) = tokio::join!(time_to_lock(&app), lose_reply);
+        assert!(time >= secs(2), "{time:?}");
     });
 }
 

@@ -25,16 +25,19 @@ enum Call {
     Value,
     Semaphore,
     ShortOutage,
+    /// It reads a value while another call waits for the replicas.
+    Get,
 }
 
 impl Call {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
         Self::Mutex,
         Self::Value,
         Self::Semaphore,
         Self::LongLease,
         Self::LongReentry,
         Self::ShortOutage,
+        Self::Get,
     ];
 
     async fn run(self, client: &Client) -> Result<()> {
@@ -54,6 +57,14 @@ impl Call {
                 semaphore.try_acquire_for(SHORT_WAIT).await?;
             }
             Self::ShortOutage => drop(client.mutex(&name).outage(secs(1)).lock().await?),
+            Self::Get => {
+                let get = async {
+                    sleep(millis(50)).await;
+                    client.value_mutex(&name).get().await
+                };
+                let mutex = client.mutex(LOCK).ttl(secs(200));
+                drop(tokio::try_join!(mutex.lock(), get)?);
+            }
         }
         Ok(())
     }
@@ -167,6 +178,39 @@ fn a_call_behind_one_that_waits_for_the_replicas_gets_the_lock_or_finds_it_busy(
                 );
             });
         }
+    }
+}
+
+#[test]
+fn an_acquire_succeeds_behind_one_whose_data_waits_for_the_replicas() {
+    simulate(async {
+        let (_shard, app, _impairments) = idle_client(1, 1500).await;
+        let semaphore = app.client.counting_semaphore("Semaphore");
+        semaphore.try_set_permits(100).await.unwrap();
+        for wait in (300..1400).step_by(200) {
+            let calls = [secs(5), millis(wait)].map(|wait| semaphore.try_acquire_for(wait));
+            for result in join_all(calls).await {
+                assert!(result.is_ok(), "{wait}: {result:?}");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_call_that_overtakes_a_leave_pauses_only_once() {
+    for round_trip in [100, 200, 450] {
+        simulate(async move {
+            let (shard, app, _impairments) = idle_client(round_trip, 0).await;
+            drop(lock(&app, LOCK).await);
+            let fields = || shard.master.query::<u32>(&["HLEN", "leasehold:roster"]);
+            let before = fields().await;
+            while fields().await == before {
+                sleep(millis(10)).await;
+            }
+            let _lag = shard.impair_replication(Effect::Delay(millis(700)));
+            let mutex = app.client.mutex(LOCK);
+            drop(mutex.try_lock_for(SHORT_WAIT).await.unwrap());
+        });
     }
 }
 

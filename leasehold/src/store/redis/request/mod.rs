@@ -611,7 +611,9 @@ impl Request {
             Form::First => self.options.deadline,
             _ => self.options.reply_deadline(),
         };
-        if now >= deadline {
+        // A late renewal would extend a lock that its holder has lost.
+        let blocking = &session.connection.blocking;
+        if now >= deadline && (self.is_urgent() || now >= blocking.extend(now, deadline)) {
             let server = &session.connection.server;
             let message = format!("timed out before the request could be sent to {server}");
             return Err(Error::unavailable(message));
@@ -645,7 +647,6 @@ impl Request {
             target.acknowledgment = reply.acknowledgment.take();
         }
         let queued_at = target.queued_at;
-        let delay = target.session.connection.blocking.delay_since(queued_at);
         let step = match reply {
             Ok(reply) if reply.is_merged => self.on_merged_reply(call, target, reply.into_last()),
             Ok(mut reply) if is_native => self.on_native_reply(call, target, &mut reply.values),
@@ -657,11 +658,9 @@ impl Request {
         };
         if self.options.may_be_read_late && matches!(step, Step::Send(..) | Step::Verify(..)) {
             let (now, deadline) = (Clock::Boot.now(), self.options.deadline);
-            self.options.deadline = if now >= deadline {
-                now.after(deadline.since(queued_at))
-            } else {
-                deadline.after(delay)
-            };
+            if now >= deadline {
+                self.options.deadline = now.after(deadline.since(queued_at));
+            }
         }
         step
     }

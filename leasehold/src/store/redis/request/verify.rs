@@ -179,6 +179,7 @@ impl Request {
         if self.awaits_fresh_replicas(&target, checks) {
             // If the caller is canceled meanwhile, it must release what it was granted.
             in_flight.sent(connection.id);
+            let _delay = session.roster.as_ref().map(|it| it.begin_delay());
             if let Err(error) = session.data_writes.wait(deadline).await {
                 return Outcome::Unknown(error.into_unknown_outcome());
             }

@@ -23,7 +23,7 @@ use super::resp::{Commands, Value};
 use super::session::connection::Connection;
 use crate::error::{Error, PauseKind, Result};
 use crate::model::roster::{
-    FLOOR, Grant, Lease, LossVerdict, Member, Standing, Verdict, roster_key,
+    FLOOR, Grant, Lease, LossVerdict, Member, Standing, USUAL_PAUSE, Verdict, roster_key,
 };
 use crate::model::{Timestamp, Unlocked};
 use crate::store::{Clock, EventHandler, InFlight};
@@ -56,8 +56,8 @@ pub(crate) struct Roster {
     wanted: Notify,
     /// Changes after each reading and check, and with each connection.
     changed: watch::Sender<()>,
-    /// Each request shares this while its reply waits for a decision.
-    undecided: Arc<()>,
+    /// Each request shares this while its reply waits for a decision or for the replicas.
+    delayed: Arc<()>,
 }
 
 #[derive(Default)]
@@ -201,7 +201,7 @@ impl Roster {
             events: Arc::clone(events),
             wanted: Notify::new(),
             changed: watch::Sender::new(()),
-            undecided: Arc::default(),
+            delayed: Arc::default(),
         })
     }
 
@@ -345,7 +345,7 @@ impl Roster {
 
     /// Calls `decide` until it has a result, and meanwhile asks for a reading from `read_at` or later.
     ///
-    /// The time for the replicas does not count toward the `deadline`.
+    /// The time for the replicas postpones the `deadline`, by at most the usual pause.
     async fn await_decision<T>(
         &self,
         session: &Arc<impl Link>,
@@ -355,7 +355,7 @@ impl Roster {
     ) -> Result<T> {
         let connection = session.connection();
         let mut changed = self.changed.subscribe();
-        let _undecided = Arc::clone(&self.undecided);
+        let _delay = self.begin_delay();
         let waited_before = self.state.lock().waited;
         loop {
             let waited = {
@@ -367,13 +367,20 @@ impl Roster {
                     return Err(error.clone());
                 }
                 self.want_reading(&mut state, session, read_at);
-                state.waited.saturating_sub(waited_before)
+                state.waited.saturating_sub(waited_before).min(USUAL_PAUSE)
+            };
+            let expiry = async {
+                // A caller that has allowed no time must not wait at all.
+                if read_at < deadline {
+                    let deadline = deadline.after(waited);
+                    connection.blocking.expiry(read_at, deadline).await;
+                }
             };
             tokio::select! {
                 biased;
                 _ = changed.changed() => {}
                 () = connection.handle.driver.stopped() => {}
-                () = connection.blocking.expiry(read_at, deadline.after(waited)) => {
+                () = expiry => {
                     let cause = self.state.lock().explain_wait(&connection.server);
                     return Err(cause.unwrap_or_else(|| connection.timeout(deadline.since(read_at))));
                 }
@@ -387,10 +394,15 @@ impl Roster {
         }
     }
 
-    /// Returns `true` if a reply is waiting for a decision, or if a `WAIT` has delayed requests since this time.
+    /// Records that a request has its reply but cannot return yet, until the result is dropped.
+    pub(super) fn begin_delay(&self) -> Arc<()> {
+        Arc::clone(&self.delayed)
+    }
+
+    /// Returns `true` if any request is in such a delay, or if a `WAIT` has delayed requests since this time.
     pub(super) fn has_delayed(&self, since: Timestamp) -> bool {
         let main = self.state.lock().main.as_ref().and_then(Weak::upgrade);
-        Arc::strong_count(&self.undecided) > 1
+        Arc::strong_count(&self.delayed) > 1
             || main.is_some_and(|it| !it.connection().blocking.delay_since(since).is_zero())
     }
 

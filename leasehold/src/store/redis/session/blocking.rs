@@ -1,12 +1,13 @@
 //! The time for which the default's `WAIT` commands block a connection.
 //!
-//! The requests behind a `WAIT` get their replies only when it ends. That time counts toward no deadline, because a
+//! The requests behind a `WAIT` get their replies only when it ends. They get that much more time, because a
 //! replica that lags must fail no call.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use crate::model::Timestamp;
+use crate::model::roster::READING_INTERVAL;
 use crate::store::Clock;
 use crate::sync::Mutex;
 
@@ -37,19 +38,23 @@ impl Blocking {
         reply
     }
 
-    /// Returns for how long a `WAIT` may have delayed what has begun at `start`.
-    pub(crate) fn delay_since(&self, start: Timestamp) -> Duration {
+    /// Returns for how long the latest `WAIT` may have blocked the connection since this time.
+    pub(crate) fn delay_since(&self, since: Timestamp) -> Duration {
         let latest = self.latest.lock().clone();
-        latest.map_or(Duration::ZERO, |it| it.end.since(it.start.max(start)))
+        latest.map_or(Duration::ZERO, |it| it.end.since(it.start.max(since)))
     }
 
-    /// Completes at the `deadline` of what has begun at `start`, or as much later as a `WAIT` has delayed it.
-    pub(crate) async fn expiry(&self, start: Timestamp, deadline: Timestamp) {
+    /// Returns the `deadline` of a request from `queued_at`, plus the time that a `WAIT` may have taken from it.
+    pub(crate) fn extend(&self, queued_at: Timestamp, deadline: Timestamp) -> Timestamp {
+        // A request with little time left may share its deadline with an earlier one.
+        let since = queued_at.min(deadline.before(READING_INTERVAL));
+        deadline.after(self.delay_since(since))
+    }
+
+    /// Completes at the [extended](Self::extend) deadline.
+    pub(crate) async fn expiry(&self, queued_at: Timestamp, deadline: Timestamp) {
         Clock::Boot.sleep_until(deadline).await;
-        let delay = self.delay_since(start);
-        // A caller that has allowed no time must not wait at all.
-        if start < deadline && !delay.is_zero() {
-            Clock::Boot.sleep_until(deadline.after(delay)).await;
-        }
+        let extended = self.extend(queued_at, deadline);
+        Clock::Boot.sleep_until(extended).await;
     }
 }

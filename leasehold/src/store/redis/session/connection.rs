@@ -103,7 +103,7 @@ impl Connection {
         deadline: Timestamp,
     ) -> Result<Vec<Value>> {
         let now = Clock::Boot.now();
-        if now >= deadline {
+        if now >= deadline && now >= self.blocking.extend(now, deadline) {
             return Err(self.timeout(Duration::ZERO));
         }
         let mut pending = self.handle.submit(commands, priority);
@@ -128,7 +128,7 @@ impl Connection {
     }
 
     /// Waits for a reply until `deadline`, or until the connection ends. After an error, the server
-    /// may have executed the request.
+    /// may have executed the request. An earlier `WAIT` [extends](Blocking::extend) the deadline.
     ///
     /// The timer runs on the caller's runtime, so a call times out even if the client's is blocked.
     pub(crate) async fn receive(
