@@ -253,7 +253,9 @@ impl Member {
 
     /// Starts a reading. Only the latest one may be passed to [`Self::on_reading`].
     pub(crate) fn ask(&mut self, now: Timestamp) -> Question {
-        self.asked_at = Some(now);
+        let asked_at = self.asked_at.replace(now);
+        let latest = self.latest.as_ref();
+        let outdated = latest.filter(|it| Some(it.sent_at) < asked_at);
         self.is_reading_wanted = false;
         let checks = &self.checks;
         let last_open = self.last_open.as_ref().filter(|_| self.has_reconnected);
@@ -270,6 +272,7 @@ impl Member {
             }),
             is_expected: self.is_expected,
             has_reconnected: self.has_reconnected,
+            unanswered_since: outdated.map(|it| it.reading.server_time),
         }
     }
 
@@ -296,7 +299,9 @@ impl Member {
     pub(crate) fn may_be_remembered_for(&mut self, reach: Duration, now: Timestamp) {
         // A server that closes idle connections must not keep the client returning.
         if !self.has_left() {
-            self.left = Some((now, now.after(reach + self.longest_lease)));
+            // A request can have overtaken the leave.
+            let left_at = self.asked_at.unwrap_or(now);
+            self.left = Some((left_at, now.after(reach + self.longest_lease)));
         }
     }
 
@@ -337,17 +342,6 @@ impl Member {
     /// Returns `true` if a request has followed the latest question.
     pub(crate) fn is_used_again(&self) -> bool {
         Some(self.used_at) >= self.asked_at
-    }
-
-    /// Returns `true` if the entry may have lapsed or been flushed before the next `reading`, which has arrived `now`.
-    pub(crate) fn may_have_lost_entry(&self, reading: &Reading, now: Timestamp) -> bool {
-        self.latest.as_ref().is_some_and(|latest| {
-            if latest.reading.era == reading.era {
-                now > latest.sent_at.after(LAPSE)
-            } else {
-                reading.cause != Cause::Restart
-            }
-        })
     }
 
     /// Applies the `reading` that answers a `question` from `sent_at`.

@@ -64,7 +64,7 @@ pub(crate) struct Replicas {
     pub(crate) may_be_cut_off: bool,
     /// The age of the era, if this master was promoted and still waits for a client.
     pub(crate) contested_for: Option<Duration>,
-    /// The client's entry may be newer than the previous reading that had a reply.
+    /// The reading has created the client's entry, or follows one without a reply that may have done so.
     pub(crate) is_new_entry: bool,
 }
 
@@ -103,10 +103,6 @@ pub(crate) struct Standing {
     admitted: Option<Seen>,
     /// When the latest query was sent that has confirmed the master.
     confirmed_at: Option<Timestamp>,
-    /// The latest question asks to leave, and no reply has shown that the master has kept the entry.
-    is_leaving: bool,
-    /// The same was true of an earlier question since the latest reading.
-    may_have_left: bool,
 }
 
 impl Standing {
@@ -190,11 +186,6 @@ impl Standing {
         self.latest.filter(|it| !it.is_outdated)
     }
 
-    /// Records that the client sends a question, with which it may leave.
-    pub(crate) fn on_question(&mut self, leaves: bool) {
-        self.may_have_left |= std::mem::replace(&mut self.is_leaving, leaves);
-    }
-
     /// Applies a reading from `sent_at` that has announced `lease`. Returns the number of replicas that must
     /// acknowledge it, if any.
     pub(crate) fn on_reading(
@@ -215,9 +206,7 @@ impl Standing {
         self.unconfirmed.take_if(|it| {
             !has_same_replicas || lease > it.lease || sent_at > it.sent_at.after(MAX_LEASE)
         });
-        self.is_leaving = false;
-        // Only one reply reports a new entry, and that may have been lost.
-        if std::mem::take(&mut self.may_have_left) || replicas.is_new_entry {
+        if replicas.is_new_entry {
             (self.replicated, self.admitted, self.unconfirmed) = (None, None, None);
         }
         let is_overdue = self.lag_ends_at().is_some_and(|at| sent_at >= at);

@@ -305,7 +305,8 @@ fn a_short_wait_for_a_release_gets_its_answer_from_a_distant_cluster() {
 /// Acquires and renewals use different connections, and each asks for a reading on its own.
 #[test]
 fn a_busy_client_keeps_its_locks_on_a_link_that_becomes_slow() {
-    for round_trip in [millis(1200), millis(1800), millis(2600)] {
+    for (round_trip, lag) in [(1200, 0), (1800, 0), (2600, 0), (2600, 700)] {
+        let round_trip = millis(round_trip);
         simulate(async move {
             let shard = Shard::start(Topology::HostList, 1).await;
             let app = shard.connect().await;
@@ -315,6 +316,7 @@ fn a_busy_client_keeps_its_locks_on_a_link_that_becomes_slow() {
                 sleep(millis(1050)).await;
             }
             let _link = app.impair(Effect::Delay(round_trip));
+            let _lag = shard.impair_replication(Effect::Delay(millis(lag)));
             let end = now() + secs(60);
             let work = async |index: u64| {
                 sleep(millis(index * 230)).await;

@@ -158,7 +158,6 @@ impl Roster {
         if leaves {
             member.on_leaving();
         }
-        state.standing.on_question(leaves);
         let action = if leaves { Action::Leave } else { Action::Read };
         Step::Read(session, question, action)
     }
@@ -344,17 +343,14 @@ impl Roster {
     async fn on_left(&self, connection: &Connection, reading: Reading, sent_at: Timestamp) {
         let replicas = {
             let state = &mut *self.state.lock();
-            let stays = state.stays();
             if let Some(member) = &mut state.member {
                 let now = Clock::Boot.now();
                 member.on_left(reading, sent_at, now);
-                if !stays {
-                    member.may_be_remembered_for(state.standing.entry_reach(), now);
-                }
+                member.may_be_remembered_for(state.standing.entry_reach(), now);
             }
             let replicas = state.standing.awaited_on_leaving(state.has_departed());
             // The replicas must acknowledge the next entry of a client that stays, and the deletion precedes that.
-            replicas.filter(|_| !stays)
+            replicas.filter(|_| !state.stays())
         };
         // A replica that lacks the deletion may have been promoted, and the next reading would then show a doubt.
         let wait = OptionFuture::from(replicas.map(|it| self.wait_for_replicas(connection, it)));
@@ -409,7 +405,8 @@ impl Roster {
             server.trailer = Some(Arc::new(target.trailer(reply.reading.evictions.is_some())));
         }
         let (member, now) = (state.member.as_mut()?, Clock::Boot.now());
-        reply.replicas.is_new_entry |= member.may_have_lost_entry(&reply.reading, now);
+        // Only the reply to the reading that has created an entry reports it as new.
+        reply.replicas.is_new_entry |= question.unanswered_since.is_some_and(|it| reply.last_seen > it);
         member.on_reading(question, reply.reading, sent_at, now);
         if has_new_listing {
             member.repeat_reading();

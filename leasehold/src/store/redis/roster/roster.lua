@@ -212,7 +212,7 @@ local function watch_evictions()
 end
 
 -- What only the reply needs of this reading.
-local is_new_entry, may_be_cut_off, predecessor = false, false, ''
+local last_seen, may_be_cut_off, predecessor = 0, false, ''
 
 -- Returns true if at least half of the masters that have slots have not answered this cluster node since that time.
 local function lacks_contact(since)
@@ -254,7 +254,7 @@ local function describe(has_left)
         'missing', missing_clients(), 'size', state.size, 'longest', state.longest,
         'policy', state.policy_id or '', 'evicted', state.evicted, 'harmless', state.harmless,
         'quiet', now - state.evicted_at, 'unlocked', recent_notes(), 'has_info', has_info and 1 or 0,
-        'sees_restarts', has_info and state.run_id and 1 or 0, 'is_new_entry', is_new_entry and 1 or 0,
+        'sees_restarts', has_info and state.run_id and 1 or 0, 'last_seen', last_seen,
         'fresh', state.fresh, 'replicas', has_info and state.replicas or 0, 'may_be_cut_off', may_be_cut_off and 1 or 0,
         'doubt', now - state.doubted_at, 'is_contested', is_contested and 1 or 0,
         'replication', state.replication_id or '', 'predecessor', predecessor, 'has_left', has_left and 1 or 0,
@@ -337,8 +337,10 @@ local function read(node, lease, checked, is_expected, owed, ends, was_evicted, 
     -- A leaving client has nothing to restore, and may exit before its check.
     local blocks_for = not is_open and tonumber(returns and action == 'read' and lease or owed) or 0
     put_entry(client, now, tonumber(lease), blocks_for > 0 and now + blocks_for or 0)
-    if not seen then
-        state.size, is_new_entry = state.size + 1, true
+    if seen then
+        last_seen = seen
+    else
+        state.size = state.size + 1
     end
     state.longest = math.max(state.longest, tonumber(lease))
 

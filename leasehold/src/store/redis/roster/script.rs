@@ -136,6 +136,8 @@ pub(super) fn parse_trailer(reply: Option<&Value>) -> Trailer<'_> {
 pub(super) struct Reply {
     pub(super) reading: Reading,
     pub(super) replicas: Replicas,
+    /// The server's time of the client's previous reading, or 0 if the client had no entry.
+    pub(super) last_seen: u64,
     /// The replication IDs of the master and of its predecessor.
     pub(super) history: [String; 2],
     pub(super) has_info: bool,
@@ -194,17 +196,19 @@ impl Reply {
         };
         let count = |name| Ok::<_, Error>(u32::try_from(number(name)?).unwrap_or(u32::MAX));
         let (fresh, expected) = (count("fresh")?, count("replicas")?);
+        let last_seen = number("last_seen")?;
         let replicas = Replicas {
             fresh: fresh.min(expected),
             expected,
             doubt: (fresh < expected).then_some(duration("doubt")?),
             may_be_cut_off: number("may_be_cut_off")? == 1,
             contested_for: (number("is_contested")? == 1).then_some(reading.age),
-            is_new_entry: number("is_new_entry")? == 1,
+            is_new_entry: last_seen == 0,
         };
         Ok(Self {
             reading,
             replicas,
+            last_seen,
             history: [text("replication")?, text("predecessor")?],
             has_info,
             awaits_floor: number("floor")? > 0,
