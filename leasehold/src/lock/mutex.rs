@@ -262,8 +262,8 @@ impl<O: Order> Mutex<O> {
         /// unavailable.
         ///
         /// Defaults to 30 seconds, and must be greater than zero. It does not limit the wait for a
-        /// busy lock; use [`try_lock_for`](Self::try_lock_for) for that. A lock that the server has
-        /// granted can wait for 4 seconds until it [counts](crate::manual::failover), even with a shorter limit.
+        /// busy lock; use [`try_lock_for`](Self::try_lock_for) for that. After the server has
+        /// granted the lock, the call can take 4 seconds to confirm it, even with a shorter limit.
         ///
         /// If the whole process is stopped for more than 5 seconds, as on a laptop that sleeps, that
         /// time does not count. The client needs its

@@ -111,16 +111,17 @@ impl Shared {
         Error::timeout(duration).at(self.address.as_ref())
     }
 
-    /// Returns `true` if the roster of the lock `name` is delaying requests, or has done so at most `age` ago.
-    pub(crate) fn is_delayed_by_roster(&self, name: &Name, age: Duration) -> bool {
-        let (grace, since) = (self.store.grace(), self.clock.now().before(age));
+    /// Returns `true` if the roster of the lock `name`, or else any, is delaying requests, or has done so at most `age` ago.
+    pub(crate) fn is_delayed_by_roster(&self, name: Option<&Name>, age: Duration) -> bool {
+        let since = self.clock.now().before(age);
+        let grace = self.store.grace();
         grace.is_some_and(|it| it.has_delayed(name, since))
     }
 
     /// Awaits the `result` of another task's request for `name` until `deadline`, or longer if the roster delays it.
     pub(crate) async fn await_request<T>(
         &self,
-        name: &Name,
+        name: Option<&Name>,
         deadline: Timestamp,
         result: impl Future<Output = T>,
     ) -> Option<T> {

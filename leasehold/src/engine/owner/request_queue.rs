@@ -173,7 +173,8 @@ impl RequestPermit<'_> {
         name: &Name,
         time: &mut RequestTime,
     ) -> Result<(), Interrupted> {
-        let (clock, deadline) = (shared.clock, &mut time.deadline);
+        let clock = shared.clock;
+        let deadline = &mut time.deadline;
         let mut was_queued = false;
         loop {
             // Doing this in every poll would spin if the sender is in the same task.
@@ -209,7 +210,7 @@ impl RequestPermit<'_> {
             let result = clock.timeout_at(next_check, started).await;
             let now = clock.now();
             let is_delayed = time.admission_deadline.is_some_and(|it| now < it)
-                && shared.is_delayed_by_roster(name, STALL_TIME);
+                && shared.is_delayed_by_roster(Some(name), STALL_TIME);
             let state = self.queue.0.lock();
             let is_late = now.since(next_check) >= STALL_TIME;
             if state.successes > successes || is_delayed || is_late || state.is_sender_late(now) {

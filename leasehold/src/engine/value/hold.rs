@@ -124,12 +124,13 @@ impl ValueHold {
             let deadline = commit.deadline.after(GRACE);
             let timeout = commit.deadline.since(shared.clock.now());
             let (sender, result) = oneshot::channel();
+            let lock = name.clone();
             let task = async move {
                 let result = commit.send().await;
                 // The release after a failure must precede the caller's next acquire.
                 drop(commit.hold);
                 if let Err(Err(error)) = sender.send(result) {
-                    let lock = name.as_str();
+                    let lock = lock.as_str();
                     log!(
                         warn,
                         commit_failed,
@@ -142,7 +143,7 @@ impl ValueHold {
             shared.reaper.spawn(task.in_current_span());
             // The task does not run if the client's runtime is blocked or has shut down. The outcome is
             // then unknown.
-            match shared.clock.timeout_at(deadline, result).await {
+            match shared.await_request(Some(&name), deadline, result).await {
                 Some(Ok(result)) => result,
                 Some(Err(_)) | None => Err(shared.diagnose(shared.timeout(timeout)).await),
             }

@@ -55,7 +55,7 @@ pub(super) async fn read(
         }
         async move {
             match shared
-                .await_request(name, deadline.after(GRACE), reply)
+                .await_request(Some(name), deadline.after(GRACE), reply)
                 .await
             {
                 Some(Ok(result)) => result.into(),

@@ -81,7 +81,10 @@ impl Request {
             Some((roster, node))
         });
         let rosters = Vec::from_iter(rosters);
-        let (connection, deadline) = (&target.session.connection, options.reply_deadline());
+        let connection = &target.session.connection;
+        let deadline = connection
+            .blocking
+            .extend(target.queued_at, options.reply_deadline());
         demotion::verify(connection, self.follow_up_priority(), deadline).await?;
         for (roster, node) in rosters {
             let submitted_at = node.queued_at.min(self.waiting_since.unwrap_or(read_at));

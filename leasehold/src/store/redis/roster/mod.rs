@@ -345,7 +345,7 @@ impl Roster {
 
     /// Calls `decide` until it has a result, and meanwhile asks for a reading from `read_at` or later.
     ///
-    /// The time for the replicas postpones the `deadline`, by at most the usual pause.
+    /// Each `WAIT` postpones the `deadline`. Those that have ended add at most the usual pause.
     async fn await_decision<T>(
         &self,
         session: &Arc<impl Link>,
@@ -399,7 +399,7 @@ impl Roster {
         Arc::clone(&self.delayed)
     }
 
-    /// Returns `true` if any request is in such a delay, or if a `WAIT` has delayed requests since this time.
+    /// Returns `true` if any request has its reply but cannot return yet, or if a `WAIT` has delayed requests since this time.
     pub(super) fn has_delayed(&self, since: Timestamp) -> bool {
         let main = self.state.lock().main.as_ref().and_then(Weak::upgrade);
         Arc::strong_count(&self.delayed) > 1
