@@ -82,6 +82,13 @@ impl Seen {
     fn doubted_at(&self) -> Option<Timestamp> {
         Some(self.received_at.before(self.replicas.doubt?))
     }
+
+    /// Returns when this reading counts as replicated without an acknowledgment.
+    ///
+    /// By then, a replica that was cut off before it has caused a doubt. One that merely lags must not stop the client.
+    fn lag_ends_at(&self) -> Timestamp {
+        self.sent_at.after(USUAL_PAUSE)
+    }
 }
 
 /// Whether the replies of one master count for an active client. It reads no clock.
@@ -93,9 +100,9 @@ pub(crate) struct Standing {
     latest: Option<Seen>,
     /// The latest reading that every fresh replica has, with all earlier writes.
     replicated: Option<Seen>,
-    /// The reading that the replicas have failed to acknowledge.
-    unconfirmed: Option<Seen>,
-    /// The latest number of fresh replicas on this connection. A change ends the lag.
+    /// The first reading of each longer lease that the replicas have failed to acknowledge.
+    unconfirmed: Vec<Seen>,
+    /// The latest number of fresh replicas on this connection. A change may have ended the lag.
     fresh: Option<u32>,
     /// When a reply has last been read whose lease is too long for an entry to cover.
     long_lease_at: Option<Timestamp>,
@@ -194,48 +201,52 @@ impl Standing {
         lease: Duration,
         (sent_at, received_at): (Timestamp, Timestamp),
     ) -> Option<u32> {
-        self.latest = Some(Seen {
+        let latest = Seen {
             replicas,
             lease,
             sent_at,
             received_at,
             is_outdated: false,
-        });
-        let has_same_replicas = self.fresh.replace(replicas.fresh) == Some(replicas.fresh);
-        // The lag may have ended meanwhile, so a longer lease needs a `WAIT` of its own.
-        self.unconfirmed.take_if(|it| {
-            !has_same_replicas || lease > it.lease || sent_at > it.sent_at.after(MAX_LEASE)
-        });
+        };
+        self.latest = Some(latest);
+        let fresh_before = self.fresh.replace(replicas.fresh);
         if replicas.is_new_entry {
-            (self.replicated, self.admitted, self.unconfirmed) = (None, None, None);
+            (self.replicated, self.admitted) = (None, None);
         }
-        let is_overdue = self.lag_ends_at().is_some_and(|at| sent_at >= at);
+        if replicas.is_new_entry || replicas.fresh == 0 || fresh_before.is_none() {
+            self.unconfirmed.clear();
+        }
+        self.unconfirmed
+            .retain(|it| sent_at <= it.sent_at.after(MAX_LEASE));
+        let overdue = self
+            .unconfirmed
+            .iter()
+            .rfind(|it| sent_at >= it.lag_ends_at());
         // A second `WAIT` would restart the client's own one on Redis 7.0 or earlier.
-        if replicas.fresh == 0 || is_overdue || self.awaited > 0 {
+        if replicas.fresh == 0 || self.awaited > 0 {
             self.replicated = self.latest;
+        } else if let Some(&Seen { lease, .. }) = overdue {
+            self.replicated = Some(Seen { lease, ..latest });
         }
         self.admit();
         let is_covered = |it: Seen| it.lease >= lease && Some(it.sent_at) >= self.long_lease_at;
-        let needs_wait = self.unconfirmed.is_none() && !self.replicated.is_some_and(is_covered);
-        (needs_wait && !self.is_exempt()).then_some(replicas.fresh)
-    }
-
-    /// Returns when an unconfirmed reading counts as replicated.
-    ///
-    /// By then, a replica that was cut off before it has caused a doubt. One that merely lags must not stop the client.
-    fn lag_ends_at(&self) -> Option<Timestamp> {
-        Some(self.unconfirmed?.sent_at.after(USUAL_PAUSE))
+        let needs_wait = match self.unconfirmed.last() {
+            // The lag may have ended meanwhile, so a longer lease needs a `WAIT` of its own.
+            Some(last) => lease > last.lease || fresh_before != Some(replicas.fresh),
+            None => !self.replicated.is_some_and(is_covered),
+        };
+        (needs_wait && self.awaited == 0 && !self.is_exempt()).then_some(replicas.fresh)
     }
 
     pub(crate) fn has_lagging_replica(&self) -> bool {
-        self.unconfirmed.is_some()
+        !self.unconfirmed.is_empty()
     }
 
     /// Returns the number of replicas that must acknowledge the deletion of the entry, if any.
     pub(crate) fn awaited_on_leaving(&self, is_closing: bool) -> Option<u32> {
         let fresh = self.current()?.replicas.fresh;
         // An idle client with `replicas` may need its own `WAIT` at any time.
-        let may_wait = self.unconfirmed.is_none() && (is_closing || self.awaited == 0);
+        let may_wait = self.unconfirmed.is_empty() && (is_closing || self.awaited == 0);
         (fresh > 0 && self.applies() && may_wait).then_some(fresh)
     }
 
@@ -243,9 +254,12 @@ impl Standing {
     pub(crate) fn on_wait(&mut self, has_succeeded: bool) {
         if has_succeeded {
             self.replicated = self.latest;
+            self.unconfirmed.clear();
             self.admit();
         } else {
-            self.unconfirmed = self.latest;
+            let lease = self.unconfirmed.last().map(|it| it.lease);
+            let longer = self.latest.filter(|it| Some(it.lease) > lease);
+            self.unconfirmed.extend(longer);
         }
     }
 
@@ -288,7 +302,9 @@ impl Standing {
             .replicas
             .may_be_cut_off
             .then(|| latest.received_at.after(PAUSE_INTERVAL));
-        self.lag_ends_at().max(next_poll).max(next_reading)
+        let covers = |it: &&Seen| it.lease >= lease.min(MAX_LEASE);
+        let lag_end = self.unconfirmed.iter().find(covers).map(Seen::lag_ends_at);
+        lag_end.max(next_poll).max(next_reading)
     }
 
     /// Decides about a reply that starts or extends a `lease`. Its request was queued at `queued_at`, and the

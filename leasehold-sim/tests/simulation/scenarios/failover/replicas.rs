@@ -1,5 +1,6 @@
 //! A replica fails, and the master stays.
 
+use futures_util::future::join_all;
 use leasehold_sim::Client;
 use leasehold_sim::sim::time::{now, sleep};
 
@@ -178,6 +179,39 @@ fn a_client_becomes_idle_although_its_replica_keeps_lagging() {
             sleep(millis(700)).await;
         }
     });
+}
+
+/// Each call has its own lock, TTL and start. Meanwhile, the second replica may stop answering, or return.
+#[test]
+fn no_call_fails_while_leases_grow_and_replicas_change_during_a_lag() {
+    for seed in 0..12 {
+        simulate(async move {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let shard = Shard::start(Topology::HostList, 2).await;
+            let app = shard.connect().await;
+            let link = |index: usize| Scope::Between(shard.master.port, shard.replicas[index].port);
+            let (stops_at, returns_at) = (random.u64(..6000), random.u64(4000..12_000));
+            let lag = Effect::Delay(millis(random.u64(600..1500)));
+            let _lag = wire::impair(link(0), lag);
+            let silence = async {
+                sleep(millis(stops_at)).await;
+                let _silence = wire::impair(link(1), Effect::Silence);
+                sleep(millis(returns_at)).await;
+            };
+            let calls = [20, 30, 60, 100, 200, 300].map(|ttl| {
+                let (start, client) = (millis(random.u64(3000..9000)), &app.client);
+                async move {
+                    sleep(start).await;
+                    let mutex = client.mutex(&format!("{LOCK}:{ttl}")).ttl(secs(ttl));
+                    let started = now();
+                    let result = mutex.try_lock_for(millis(1)).await;
+                    assert!(result.is_ok(), "{seed}, {ttl}: {result:?}");
+                    assert_at_most(now() - started, secs(5));
+                }
+            });
+            tokio::join!(silence, join_all(calls));
+        });
+    }
 }
 
 /// The client misses the reply that reports its new entry, and the replica never gets that entry.
