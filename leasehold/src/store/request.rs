@@ -68,7 +68,8 @@ impl<T> From<Result<T>> for Outcome<T> {
 #[derive(Clone, Debug)]
 pub(crate) struct RequestOptions {
     /// The store does not start to send the request after this time. Nor does it continue, unless
-    /// `late_reply_until` is set. Except for a renewal, a recent `WAIT` of the default settings postpones it.
+    /// `late_reply_until` is set. If the store's own `WAIT` has blocked the connection, the request gets
+    /// more time. A renewal gets it only for its reply.
     pub(crate) deadline: Timestamp,
     /// Once the request is sent, the store keeps waiting for its outcome until this later time.
     pub(crate) late_reply_until: Option<Timestamp>,

@@ -111,7 +111,8 @@ impl Shared {
         Error::timeout(duration).at(self.address.as_ref())
     }
 
-    /// Returns `true` if the roster of the lock `name`, or else any, is delaying requests, or has done so at most `age` ago.
+    /// Returns `true` if the roster of the lock `name` is delaying requests, or has done so at most `age` ago.
+    /// Without a name, the roster of any master counts.
     pub(crate) fn is_delayed_by_roster(&self, name: Option<&Name>, age: Duration) -> bool {
         let since = self.clock.now().before(age);
         let grace = self.store.grace();

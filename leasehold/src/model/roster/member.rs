@@ -7,7 +7,7 @@ use super::reading::{
     Cause, Check, Checked, Era, EraId, Moment, Question, Reading, Report, Restore, Trailer,
 };
 use super::{FLOOR, LAPSE, MAX_LEASE, PAUSE_INTERVAL, READING_INTERVAL, UNKNOWN_ERA, USUAL_PAUSE};
-use crate::model::Timestamp;
+use crate::model::{Timestamp, millis};
 
 /// The state of a client that is active, or has lately been.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -29,6 +29,8 @@ pub(crate) struct Member {
     has_inherited_holds: bool,
     /// The latest reading may be that of another process, whose snapshot has the same era.
     is_outdated: bool,
+    /// A question since the latest reading has asked to delete the entry.
+    may_have_left: bool,
     /// When the latest reading was sent, even if it has no reply yet.
     asked_at: Option<Timestamp>,
     is_reading_wanted: bool,
@@ -115,6 +117,7 @@ impl Member {
             has_reconnected: false,
             has_inherited_holds: false,
             is_outdated: false,
+            may_have_left: false,
             asked_at: None,
             is_reading_wanted: true,
             checks: Checks::default(),
@@ -253,9 +256,7 @@ impl Member {
 
     /// Starts a reading. Only the latest one may be passed to [`Self::on_reading`].
     pub(crate) fn ask(&mut self, now: Timestamp) -> Question {
-        let asked_at = self.asked_at.replace(now);
-        let latest = self.latest.as_ref();
-        let outdated = latest.filter(|it| Some(it.sent_at) < asked_at);
+        self.asked_at = Some(now);
         self.is_reading_wanted = false;
         let checks = &self.checks;
         let last_open = self.last_open.as_ref().filter(|_| self.has_reconnected);
@@ -272,13 +273,13 @@ impl Member {
             }),
             is_expected: self.is_expected,
             has_reconnected: self.has_reconnected,
-            unanswered_since: outdated.map(|it| it.reading.server_time),
         }
     }
 
     /// Records that the latest question also deletes the entry, so that no grant counts until the next reading.
     pub(crate) fn on_leaving(&mut self) {
         self.is_outdated = true;
+        self.may_have_left = true;
     }
 
     /// Records that the master has deleted the entry. A client that stays active must leave or enter again.
@@ -344,6 +345,20 @@ impl Member {
         Some(self.used_at) >= self.asked_at
     }
 
+    /// Returns `true` if a reading without a reply may have created the entry. The server has executed that one at
+    /// `last_seen`, before the `next` one.
+    pub(crate) fn may_have_missed_new_entry(&self, next: &Reading, last_seen: u64) -> bool {
+        let Some(latest) = self.reading() else {
+            return true;
+        };
+        if latest.era != next.era {
+            let era_start = next.server_time.saturating_sub(millis(next.age));
+            return (era_start..=next.server_time).contains(&last_seen);
+        }
+        let gap = last_seen.saturating_sub(latest.server_time);
+        gap > millis(LAPSE) || (gap > 0 && self.may_have_left)
+    }
+
     /// Applies the `reading` that answers a `question` from `sent_at`.
     pub(crate) fn on_reading(
         &mut self,
@@ -380,6 +395,7 @@ impl Member {
         }
         self.latest = Some(taken);
         self.is_outdated = false;
+        self.may_have_left = false;
         if self.is_settled() {
             self.checks.settled_at = Some(sent_at);
         }

@@ -60,8 +60,6 @@ pub(crate) struct Question {
     /// The client was in the last open roster, so it counts among those that a report waits for.
     pub(crate) is_expected: bool,
     pub(crate) has_reconnected: bool,
-    /// The server's time of the latest reading, if a question since then has had no reply.
-    pub(crate) unanswered_since: Option<u64>,
 }
 
 /// The last open roster that a client has read before it lost its connection.

@@ -98,7 +98,7 @@ pub(crate) struct Standing {
     /// The number of replicas that acknowledge each reply, because of the setting `replicas`.
     awaited: u32,
     latest: Option<Seen>,
-    /// The latest reading that every fresh replica has, with all earlier writes.
+    /// The latest reading that counts as replicated, with all earlier writes. Its lease is the longest that counts.
     replicated: Option<Seen>,
     /// The first reading of each longer lease that the replicas have failed to acknowledge.
     unconfirmed: Vec<Seen>,
@@ -108,6 +108,8 @@ pub(crate) struct Standing {
     long_lease_at: Option<Timestamp>,
     /// The latest replicated reading of a master that was not replaced.
     admitted: Option<Seen>,
+    /// The lease that was admitted for an earlier entry of this active client.
+    former_lease: Option<Duration>,
     /// When the latest query was sent that has confirmed the master.
     confirmed_at: Option<Timestamp>,
 }
@@ -211,6 +213,7 @@ impl Standing {
         self.latest = Some(latest);
         let fresh_before = self.fresh.replace(replicas.fresh);
         if replicas.is_new_entry {
+            self.former_lease = self.admitted.map(|it| it.lease).or(self.former_lease);
             (self.replicated, self.admitted) = (None, None);
         }
         if replicas.is_new_entry || replicas.fresh == 0 || fresh_before.is_none() {
@@ -257,8 +260,10 @@ impl Standing {
             self.unconfirmed.clear();
             self.admit();
         } else {
-            let lease = self.unconfirmed.last().map(|it| it.lease);
-            let longer = self.latest.filter(|it| Some(it.lease) > lease);
+            let last = self.unconfirmed.last();
+            let longer = self
+                .latest
+                .filter(|it| last.is_none_or(|last| it.lease > last.lease));
             self.unconfirmed.extend(longer);
         }
     }
@@ -325,7 +330,8 @@ impl Standing {
         let Some(latest) = self.current() else {
             return Verdict::Undecided;
         };
-        let is_adoption = !lease.is_new && self.admitted.is_none();
+        let is_longer = self.former_lease.is_some_and(|it| lease.length > it);
+        let is_adoption = !lease.is_new && self.admitted.is_none() && !is_longer;
         // The call that adopts a hold may not outlast the wait for the other masters.
         let admitted = if is_adoption && self.evidence == Evidence::Cluster {
             self.replicated

@@ -49,8 +49,8 @@ impl GraceStatus<'_> {
         !self.rosters_of(name).is_empty()
     }
 
-    /// Returns `true` if the roster or the replicas of the lock `name`, or else of any master, may have delayed a
-    /// request since this time.
+    /// Returns `true` if the roster or the replicas of the lock `name` may have delayed a request since this time.
+    /// Without a name, those of any master count.
     pub(crate) fn has_delayed(self, name: Option<&Name>, since: Timestamp) -> bool {
         let rosters = name.map_or_else(|| self.rosters(), |name| self.rosters_of(name));
         rosters.iter().any(|it| it.has_delayed(since))

@@ -134,6 +134,26 @@ fn a_cluster_master_that_is_cut_off_grants_no_longer_lease_to_a_holder() {
     });
 }
 
+#[test]
+fn a_cluster_master_that_is_cut_off_grants_no_longer_lease_to_a_holder_with_a_new_entry() {
+    simulate(async {
+        let shard = Shard::start(Topology::Cluster, 1).await;
+        let slow = shard.master.set_config("cluster-node-timeout", "15000");
+        slow.await;
+        let inside = shard.connect().await;
+        let mutex = inside.client.mutex(LOCK).fixed_lease(secs(30));
+        let guard = mutex.lock().await.unwrap();
+        let _partition = cut_off(&shard.servers, &[shard.master], inside.host, &[]);
+        let roster: Vec<String> = shard.master.query(&["KEYS", "leasehold:roster*"]).await;
+        let hold = guard.hold_id().to_string();
+        let lapse = ["HDEL", &roster[0], hold.split_once(':').unwrap().0];
+        assert_eq!(shard.master.query::<u32>(&lapse).await, 1);
+        sleep(secs(5)).await;
+        guard.extend(secs(120)).await.unwrap_err();
+        assert!(guard.lease().remaining() < secs(30));
+    });
+}
+
 /// A client has waited for a lagging replica with its `first_lease`, and then asks for one of 60 s.
 async fn assert_partition_after_lag(topology: Topology, first_lease: Duration, stays_held: bool) {
     let shard = Shard::start(topology, 1).await;

@@ -242,6 +242,21 @@ fn an_entry_needs_the_replicas_although_the_reply_to_its_first_reading_was_lost(
     });
 }
 
+#[test]
+fn a_lost_reply_does_not_pause_an_active_client_beside_a_lagging_replica() {
+    simulate(async {
+        let shard = Shard::start(Topology::HostList, 1).await;
+        let app = shard.connect().await;
+        let host = Scope::Host(app.host);
+        let _guard = lock(&app, LOCK).await;
+        let _lag = shard.impair_replication(Effect::Delay(millis(700)));
+        wire::set(Trap::new(host, vec!["read".into()], Point::AfterExecution)).await;
+        sleep(millis(10)).await;
+        wire::cut(host);
+        assert_at_most(time_to_lock(&app).await, millis(300));
+    });
+}
+
 on_topologies!(the_first_lock_with_a_long_lease_waits_for_no_regular_reading);
 async fn the_first_lock_with_a_long_lease_waits_for_no_regular_reading(
     topology: Topology,

@@ -406,9 +406,8 @@ impl Roster {
         }
         let (member, now) = (state.member.as_mut()?, Clock::Boot.now());
         // Only the reply to the reading that has created an entry reports it as new.
-        reply.replicas.is_new_entry |= question
-            .unanswered_since
-            .is_some_and(|it| reply.last_seen > it);
+        reply.replicas.is_new_entry |=
+            member.may_have_missed_new_entry(&reply.reading, reply.last_seen);
         member.on_reading(question, reply.reading, sent_at, now);
         if has_new_listing {
             member.repeat_reading();
