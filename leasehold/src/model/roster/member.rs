@@ -345,18 +345,17 @@ impl Member {
         Some(self.used_at) >= self.asked_at
     }
 
-    /// Returns `true` if a reading without a reply may have created the entry. The server has executed that one at
-    /// `last_seen`, before the `next` one.
+    /// Returns `true` if a reading without a reply may have created the entry. `last_seen` is the server's time of the
+    /// reading before the `next` one, with or without a reply.
     pub(crate) fn may_have_missed_new_entry(&self, next: &Reading, last_seen: u64) -> bool {
         let Some(latest) = self.reading() else {
             return true;
         };
-        if latest.era != next.era {
-            let era_start = next.server_time.saturating_sub(millis(next.age));
-            return (era_start..=next.server_time).contains(&last_seen);
-        }
         let gap = last_seen.saturating_sub(latest.server_time);
-        gap > millis(LAPSE) || (gap > 0 && self.may_have_left)
+        let era = next.server_time.saturating_sub(millis(next.age))..=next.server_time;
+        (gap > 0 && self.may_have_left)
+            || gap > millis(LAPSE)
+            || (latest.era != next.era && era.contains(&last_seen))
     }
 
     /// Applies the `reading` that answers a `question` from `sent_at`.
@@ -617,6 +616,23 @@ mod tests {
         };
         let question = member.ask(now);
         member.on_reading(&question, reading, now, now);
+    }
+
+    #[test]
+    fn a_missed_reading_may_have_created_the_entry_only_after_a_lapse_or_in_a_new_era() {
+        let mut member = Member::new(at(0));
+        read(&mut member, "first", None, 0, at(0));
+        let next = |era: &str, age| Reading {
+            era: era.into(),
+            age: Duration::from_millis(age),
+            server_time: 7000,
+            ..member.reading().unwrap().clone()
+        };
+        assert!(!member.may_have_missed_new_entry(&next("first", 9000), 1000));
+        assert!(member.may_have_missed_new_entry(&next("first", 9000), 6000));
+        assert!(!member.may_have_missed_new_entry(&next("second", 5000), 1000));
+        assert!(member.may_have_missed_new_entry(&next("second", 5000), 3000));
+        assert!(member.may_have_missed_new_entry(&next("second", 500), 6000));
     }
 
     #[test]

@@ -108,8 +108,8 @@ pub(crate) struct Standing {
     long_lease_at: Option<Timestamp>,
     /// The latest replicated reading of a master that was not replaced.
     admitted: Option<Seen>,
-    /// The lease that was admitted for an earlier entry of this active client.
-    former_lease: Option<Duration>,
+    /// An entry of this active client has been admitted, even if it has a new one by now.
+    was_admitted: bool,
     /// When the latest query was sent that has confirmed the master.
     confirmed_at: Option<Timestamp>,
 }
@@ -213,7 +213,6 @@ impl Standing {
         self.latest = Some(latest);
         let fresh_before = self.fresh.replace(replicas.fresh);
         if replicas.is_new_entry {
-            self.former_lease = self.admitted.map(|it| it.lease).or(self.former_lease);
             (self.replicated, self.admitted) = (None, None);
         }
         if replicas.is_new_entry || replicas.fresh == 0 || fresh_before.is_none() {
@@ -289,6 +288,7 @@ impl Standing {
             self.evidence != Evidence::Sentinels || self.confirmed_at >= latest.doubted_at();
         if is_confirmed && !latest.replicas.may_be_cut_off {
             self.admitted = self.replicated;
+            self.was_admitted |= self.admitted.is_some();
         }
     }
 
@@ -330,8 +330,7 @@ impl Standing {
         let Some(latest) = self.current() else {
             return Verdict::Undecided;
         };
-        let is_longer = self.former_lease.is_some_and(|it| lease.length > it);
-        let is_adoption = !lease.is_new && self.admitted.is_none() && !is_longer;
+        let is_adoption = !lease.is_new && !self.was_admitted;
         // The call that adopts a hold may not outlast the wait for the other masters.
         let admitted = if is_adoption && self.evidence == Evidence::Cluster {
             self.replicated

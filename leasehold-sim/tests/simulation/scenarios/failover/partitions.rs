@@ -135,7 +135,7 @@ fn a_cluster_master_that_is_cut_off_grants_no_longer_lease_to_a_holder() {
 }
 
 #[test]
-fn a_cluster_master_that_is_cut_off_grants_no_longer_lease_to_a_holder_with_a_new_entry() {
+fn a_cluster_master_that_is_cut_off_extends_no_lease_of_a_holder_with_a_new_entry() {
     simulate(async {
         let shard = Shard::start(Topology::Cluster, 1).await;
         let slow = shard.master.set_config("cluster-node-timeout", "15000");
@@ -149,8 +149,8 @@ fn a_cluster_master_that_is_cut_off_grants_no_longer_lease_to_a_holder_with_a_ne
         let lapse = ["HDEL", &roster[0], hold.split_once(':').unwrap().0];
         assert_eq!(shard.master.query::<u32>(&lapse).await, 1);
         sleep(secs(5)).await;
-        guard.extend(secs(120)).await.unwrap_err();
-        assert!(guard.lease().remaining() < secs(30));
+        guard.extend(secs(30)).await.unwrap_err();
+        assert!(guard.lease().remaining() < secs(26));
     });
 }
 
