@@ -102,8 +102,6 @@ pub(crate) struct Standing {
     replicated: Option<Seen>,
     /// The first reading of each longer lease that the replicas have failed to acknowledge.
     unconfirmed: Vec<Seen>,
-    /// The latest number of fresh replicas on this connection. A change may have ended the lag.
-    fresh: Option<u32>,
     /// When a reply has last been read whose lease is too long for an entry to cover.
     long_lease_at: Option<Timestamp>,
     /// The latest replicated reading of a master that was not replaced.
@@ -136,7 +134,7 @@ impl Standing {
         if is_cluster_node && self.applies() {
             self.evidence = Evidence::Cluster;
         }
-        (self.confirmed_at, self.fresh) = (None, None);
+        self.confirmed_at = None;
         if let Some(latest) = &mut self.latest {
             latest.is_outdated = true;
         }
@@ -210,12 +208,11 @@ impl Standing {
             received_at,
             is_outdated: false,
         };
-        self.latest = Some(latest);
-        let fresh_before = self.fresh.replace(replicas.fresh);
+        let fresh_before = self.latest.replace(latest).map(|it| it.replicas.fresh);
         if replicas.is_new_entry {
             (self.replicated, self.admitted) = (None, None);
         }
-        if replicas.is_new_entry || replicas.fresh == 0 || fresh_before.is_none() {
+        if replicas.is_new_entry || replicas.fresh == 0 {
             self.unconfirmed.clear();
         }
         self.unconfirmed
@@ -233,7 +230,7 @@ impl Standing {
         self.admit();
         let is_covered = |it: Seen| it.lease >= lease && Some(it.sent_at) >= self.long_lease_at;
         let needs_wait = match self.unconfirmed.last() {
-            // The lag may have ended meanwhile, so a longer lease needs a `WAIT` of its own.
+            // The lag may have ended meanwhile, so a longer lease or another set of replicas needs a new `WAIT`.
             Some(last) => lease > last.lease || fresh_before != Some(replicas.fresh),
             None => !self.replicated.is_some_and(is_covered),
         };

@@ -257,6 +257,46 @@ fn a_lost_reply_does_not_pause_an_active_client_beside_a_lagging_replica() {
     });
 }
 
+#[test]
+fn connection_resets_do_not_restart_the_pause_for_a_lagging_replica() {
+    for period in [700, 1500, 2500] {
+        simulate(async move {
+            let shard = Shard::start(Topology::HostList, 1).await;
+            let app = shard.connect().await;
+            let _lag = shard.impair_replication(Effect::Delay(millis(700)));
+            let resets = async {
+                loop {
+                    sleep(millis(period)).await;
+                    wire::cut(Scope::Host(app.host));
+                }
+            };
+            let mutex = app.client.mutex(LOCK);
+            tokio::select! {
+                result = mutex.try_lock() => assert!(result.is_ok(), "{period}: {result:?}"),
+                () = resets => {}
+            }
+        });
+    }
+}
+
+#[test]
+fn a_call_outlasts_a_flush_beside_a_lagging_replica() {
+    for (round_trip, after) in [(0, 0), (0, 90), (0, 500), (40, 0), (100, 0), (300, 0)] {
+        simulate(async move {
+            let shard = Shard::start(Topology::HostList, 1).await;
+            let app = shard.connect().await;
+            let _guard = lock(&app, LOCK).await;
+            let _lag = shard.impair_replication(Effect::Delay(millis(700)));
+            let _link = app.impair(Effect::Delay(millis(round_trip)));
+            sleep(secs(2)).await;
+            shard.master.query::<()>(&["FLUSHALL"]).await;
+            sleep(millis(after)).await;
+            let result = app.client.mutex(FREE_LOCK).try_lock().await;
+            assert!(result.is_ok(), "{round_trip}, {after}: {result:?}");
+        });
+    }
+}
+
 on_topologies!(the_first_lock_with_a_long_lease_waits_for_no_regular_reading);
 async fn the_first_lock_with_a_long_lease_waits_for_no_regular_reading(
     topology: Topology,

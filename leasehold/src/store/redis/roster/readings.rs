@@ -176,7 +176,13 @@ impl Roster {
 
     /// Completes once `session` has been silent for `patience`, and a request prefers another one.
     async fn prefers_other_than(&self, session: &Arc<dyn Link>, patience: Duration) {
-        session.connection().handle.silence.lasts(patience).await;
+        let connection = session.connection();
+        connection.handle.silence.lasts(patience).await;
+        // A `WAIT` is silent too, and a second one would start the pause for a lagging replica later.
+        let since = Clock::Boot.now().before(patience);
+        Clock::Boot
+            .sleep(connection.blocking.delay_since(since))
+            .await;
         while self
             .state
             .lock()
