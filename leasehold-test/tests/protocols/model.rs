@@ -10,4 +10,4 @@ pub(crate) mod roster;
 #[path = "../../../leasehold/src/model/time.rs"]
 mod time;
 
-pub(crate) use time::Timestamp;
+pub(crate) use time::{Timestamp, millis};
