@@ -66,6 +66,8 @@ pub(crate) struct Replicas {
     pub(crate) contested_for: Option<Duration>,
     /// The reading has created the client's entry, or follows one without a reply that may have done so.
     pub(crate) is_new_entry: bool,
+    /// A restart, a promotion or a flush has started an era since the previous reading.
+    pub(crate) follows_data_loss: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -106,8 +108,9 @@ pub(crate) struct Standing {
     long_lease_at: Option<Timestamp>,
     /// The latest replicated reading of a master that was not replaced.
     admitted: Option<Seen>,
-    /// An entry of this active client has been admitted, even if it has a new one by now.
-    was_admitted: bool,
+    /// If a new entry has ended an admission, the longest lease that the client may renew on a cluster master
+    /// before the other masters have answered.
+    renewable: Option<Duration>,
     /// When the latest query was sent that has confirmed the master.
     confirmed_at: Option<Timestamp>,
 }
@@ -210,9 +213,18 @@ impl Standing {
         };
         let fresh_before = self.latest.replace(latest).map(|it| it.replicas.fresh);
         if replicas.is_new_entry {
+            // After a lapse, the replica has no entry to wait for. After a loss, a restored lease may be about to end.
+            let lease = self.admitted.map(|it| it.lease).or(self.renewable);
+            self.renewable = lease.map(|it| {
+                if replicas.follows_data_loss {
+                    it
+                } else {
+                    Duration::ZERO
+                }
+            });
             (self.replicated, self.admitted) = (None, None);
         }
-        if replicas.is_new_entry || replicas.fresh == 0 {
+        if replicas.is_new_entry || replicas.follows_data_loss || replicas.fresh == 0 {
             self.unconfirmed.clear();
         }
         self.unconfirmed
@@ -230,7 +242,7 @@ impl Standing {
         self.admit();
         let is_covered = |it: Seen| it.lease >= lease && Some(it.sent_at) >= self.long_lease_at;
         let needs_wait = match self.unconfirmed.last() {
-            // The lag may have ended meanwhile, so a longer lease or another set of replicas needs a new `WAIT`.
+            // The lag may have ended meanwhile, so a longer lease or another number of replicas needs a new `WAIT`.
             Some(last) => lease > last.lease || fresh_before != Some(replicas.fresh),
             None => !self.replicated.is_some_and(is_covered),
         };
@@ -285,7 +297,6 @@ impl Standing {
             self.evidence != Evidence::Sentinels || self.confirmed_at >= latest.doubted_at();
         if is_confirmed && !latest.replicas.may_be_cut_off {
             self.admitted = self.replicated;
-            self.was_admitted |= self.admitted.is_some();
         }
     }
 
@@ -327,9 +338,11 @@ impl Standing {
         let Some(latest) = self.current() else {
             return Verdict::Undecided;
         };
-        let is_adoption = !lease.is_new && !self.was_admitted;
-        // The call that adopts a hold may not outlast the wait for the other masters.
-        let admitted = if is_adoption && self.evidence == Evidence::Cluster {
+        // Neither the call that adopts a hold nor a restored lease may outlast the wait for the other masters.
+        let is_spared = !lease.is_new
+            && self.admitted.is_none()
+            && self.renewable.is_none_or(|it| lease.length <= it);
+        let admitted = if is_spared && self.evidence == Evidence::Cluster {
             self.replicated
         } else {
             self.admitted

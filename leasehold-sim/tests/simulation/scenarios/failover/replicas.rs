@@ -7,7 +7,7 @@ use leasehold_sim::sim::time::{now, sleep};
 use super::{
     FREE_LOCK, LOCK, Shard, USUAL_PAUSE, assert_at_most, lock, on_topologies, time_to_lock,
 };
-use crate::scenarios::support::{App, millis, secs};
+use crate::scenarios::support::{App, count_lost, millis, secs};
 use crate::world::deployment::Topology;
 use crate::world::link::{Effect, Scope};
 use crate::world::runner::simulate;
@@ -295,6 +295,21 @@ fn a_call_outlasts_a_flush_beside_a_lagging_replica() {
             assert!(result.is_ok(), "{round_trip}, {after}: {result:?}");
         });
     }
+}
+
+#[test]
+fn a_short_lease_outlasts_a_flush_of_a_cluster_master_that_has_just_lost_its_replica() {
+    simulate(async {
+        let shard = Shard::start(Topology::Cluster, 1).await;
+        let slow = shard.master.set_config("cluster-node-timeout", "15000");
+        slow.await;
+        let app = shard.connect().await;
+        let guard = app.client.mutex(LOCK).ttl(secs(1)).lock().await.unwrap();
+        shard.replicas[0].kill();
+        shard.master.query::<()>(&["FLUSHALL"]).await;
+        sleep(secs(15)).await;
+        assert_eq!(count_lost(&[guard]), 0);
+    });
 }
 
 on_topologies!(the_first_lock_with_a_long_lease_waits_for_no_regular_reading);

@@ -12,8 +12,8 @@ use super::{Departure, Link, Roster, State, admin, listing};
 use crate::error::{Error, Result};
 use crate::model::Timestamp;
 use crate::model::roster::{
-    Checked, EraId, FLOOR, LAPSE, Member, PAUSE_INTERVAL, Question, READING_INTERVAL, Reading,
-    USUAL_PAUSE, roster_key,
+    Cause, Checked, EraId, FLOOR, LAPSE, Member, PAUSE_INTERVAL, Question, READING_INTERVAL,
+    Reading, USUAL_PAUSE, roster_key,
 };
 use crate::store::redis::error::{self, Subject};
 use crate::store::redis::grace::marker::key_in_cluster;
@@ -174,15 +174,11 @@ impl Roster {
         }
     }
 
-    /// Completes once `session` has been silent for `patience`, and a request prefers another one.
+    /// Completes once `session` has been silent for `patience`, and a request prefers another one. A `WAIT` gets its
+    /// time in addition.
     async fn prefers_other_than(&self, session: &Arc<dyn Link>, patience: Duration) {
         let connection = session.connection();
         connection.handle.silence.lasts(patience).await;
-        // A `WAIT` is silent too, and a second one would start the pause for a lagging replica later.
-        let since = Clock::Boot.now().before(patience);
-        Clock::Boot
-            .sleep(connection.blocking.delay_since(since))
-            .await;
         while self
             .state
             .lock()
@@ -191,6 +187,11 @@ impl Roster {
         {
             self.wanted.notified().await;
         }
+        // Abandoning a `WAIT` would repeat the reading, and so start the pause for a lagging replica later.
+        let since = Clock::Boot.now().before(patience);
+        Clock::Boot
+            .sleep(connection.blocking.delay_since(since))
+            .await;
     }
 
     pub(super) fn repeat_reading(&self) {
@@ -414,6 +415,10 @@ impl Roster {
         // Only the reply to the reading that has created an entry reports it as new.
         reply.replicas.is_new_entry |=
             member.may_have_missed_new_entry(&reply.reading, reply.last_seen);
+        let is_new_era = member
+            .reading()
+            .is_some_and(|it| it.era != reply.reading.era);
+        reply.replicas.follows_data_loss = is_new_era && reply.reading.cause != Cause::RemovedLock;
         member.on_reading(question, reply.reading, sent_at, now);
         if has_new_listing {
             member.repeat_reading();

@@ -204,6 +204,8 @@ impl Reply {
             may_be_cut_off: number("may_be_cut_off")? == 1,
             contested_for: (number("is_contested")? == 1).then_some(reading.age),
             is_new_entry: last_seen == 0,
+            // Only the client knows the previous era.
+            follows_data_loss: false,
         };
         Ok(Self {
             reading,
