@@ -68,6 +68,9 @@ impl Roster {
         } else {
             now.before(USUAL_PAUSE)
         };
+        if is_current {
+            self.state.lock().on_use();
+        }
         let decide = |state: &mut State, now| {
             let is_watching = state.is_watching();
             if state.has_departed() {
