@@ -178,20 +178,24 @@ impl Roster {
     /// time in addition.
     async fn prefers_other_than(&self, session: &Arc<dyn Link>, patience: Duration) {
         let connection = session.connection();
-        connection.handle.silence.lasts(patience).await;
-        while self
-            .state
-            .lock()
-            .session()
-            .is_none_or(|it| Arc::ptr_eq(&it, session))
-        {
-            self.wanted.notified().await;
+        loop {
+            connection.handle.silence.lasts(patience).await;
+            while self
+                .state
+                .lock()
+                .session()
+                .is_none_or(|it| Arc::ptr_eq(&it, session))
+            {
+                self.wanted.notified().await;
+            }
+            // Abandoning a `WAIT` would repeat the reading, and so start the pause for a lagging replica later.
+            let since = Clock::Boot.now().before(patience);
+            let delay = connection.blocking.delay_since(since);
+            if delay.is_zero() {
+                return;
+            }
+            Clock::Boot.sleep(delay).await;
         }
-        // Abandoning a `WAIT` would repeat the reading, and so start the pause for a lagging replica later.
-        let since = Clock::Boot.now().before(patience);
-        Clock::Boot
-            .sleep(connection.blocking.delay_since(since))
-            .await;
     }
 
     pub(super) fn repeat_reading(&self) {
