@@ -68,10 +68,10 @@ impl Roster {
         } else {
             now.before(USUAL_PAUSE)
         };
-        if is_current {
-            self.state.lock().on_use();
-        }
         let decide = |state: &mut State, now| {
+            if is_current {
+                state.on_use();
+            }
             let is_watching = state.is_watching();
             if state.has_departed() {
                 return Some(None);
