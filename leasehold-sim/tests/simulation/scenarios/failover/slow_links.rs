@@ -145,7 +145,7 @@ fn a_lagging_replica_fails_no_call_that_shares_the_connection() {
         let _guards = join_all(names.iter().map(|name| lock(&holder, name))).await;
         assert!(is_busy(&app, &names[0]).await);
         sleep(secs(5)).await;
-        let _link = app.impair(Effect::Delay(millis(450)));
+        let _link = app.impair(Effect::Delay(millis(800)));
         let _lag = shard.impair_replication(Effect::Delay(millis(700)));
         let observe = async |(delay, name): (u64, &String)| {
             sleep(millis(delay)).await;
@@ -182,18 +182,27 @@ fn a_call_behind_one_that_waits_for_the_replicas_gets_the_lock_or_finds_it_busy(
 }
 
 #[test]
-fn an_acquire_succeeds_behind_one_whose_data_waits_for_the_replicas() {
-    simulate(async {
-        let (_shard, app, _impairments) = idle_client(1, 1500).await;
-        let semaphore = app.client.counting_semaphore("Semaphore");
-        semaphore.try_set_permits(100).await.unwrap();
-        for wait in (300..1400).step_by(200) {
-            let calls = [secs(5), millis(wait)].map(|wait| semaphore.try_acquire_for(wait));
-            for result in join_all(calls).await {
-                assert!(result.is_ok(), "{wait}: {result:?}");
-            }
-        }
-    });
+fn a_call_behind_one_whose_data_waits_for_the_replicas_reports_no_outage() {
+    for wait in (500..1400).step_by(200) {
+        simulate(async move {
+            let (shard, app, _impairments) = idle_client(1, 1500).await;
+            let other = shard.connect().await;
+            let semaphore = app.client.counting_semaphore("Semaphore");
+            semaphore.try_set_permits(0).await.unwrap();
+            let queued = async {
+                sleep(millis(50)).await;
+                semaphore.try_acquire_for(millis(wait)).await
+            };
+            let release = async {
+                sleep(millis(100)).await;
+                other.client.counting_semaphore("Semaphore").release().await
+            };
+            let (first, second, released) =
+                tokio::join!(semaphore.try_acquire_for(secs(5)), queued, release);
+            first.and(released).unwrap();
+            assert!(matches!(second, Err(Error::Busy)), "{wait}: {second:?}");
+        });
+    }
 }
 
 #[test]
