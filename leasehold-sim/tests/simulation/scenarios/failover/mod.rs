@@ -116,6 +116,18 @@ impl Shard {
         self.replicas.iter().map(impair).collect()
     }
 
+    /// Keeps a cluster master that is cut off running for as long as it does by default.
+    async fn use_default_node_timeout(&self) {
+        self.master
+            .set_config("cluster-node-timeout", "15000")
+            .await;
+    }
+
+    /// Returns the number of fields in the roster of a master outside a cluster.
+    async fn roster_fields(&self) -> u32 {
+        self.master.query(&["HLEN", "leasehold:roster"]).await
+    }
+
     /// Kills the master, and waits until a replica has replaced it.
     async fn crash(&self) {
         self.master.kill();

@@ -122,8 +122,7 @@ async fn assert_cluster_master_admits_no_client(
 fn a_cluster_master_that_is_cut_off_grants_no_longer_lease_to_a_holder() {
     simulate(async {
         let shard = Shard::start(Topology::Cluster, 1).await;
-        let slow = shard.master.set_config("cluster-node-timeout", "15000");
-        slow.await;
+        shard.use_default_node_timeout().await;
         let inside = shard.connect().await;
         let mutex = inside.client.mutex(LOCK).fixed_lease(secs(30));
         let guard = mutex.lock().await.unwrap();
@@ -138,8 +137,7 @@ fn a_cluster_master_that_is_cut_off_grants_no_longer_lease_to_a_holder() {
 fn a_cluster_master_that_is_cut_off_extends_no_lease_of_a_holder_with_a_new_entry() {
     simulate(async {
         let shard = Shard::start(Topology::Cluster, 1).await;
-        let slow = shard.master.set_config("cluster-node-timeout", "15000");
-        slow.await;
+        shard.use_default_node_timeout().await;
         let inside = shard.connect().await;
         let mutex = inside.client.mutex(LOCK).fixed_lease(secs(30));
         let guard = mutex.lock().await.unwrap();
@@ -184,8 +182,7 @@ fn a_lag_that_has_ended_admits_no_longer_lease_in_a_partition() {
 fn a_cluster_master_that_is_cut_off_grants_no_lease_that_an_entry_cannot_cover() {
     simulate(async {
         let shard = Shard::start(Topology::Cluster, 1).await;
-        let slow = shard.master.set_config("cluster-node-timeout", "15000");
-        slow.await;
+        shard.use_default_node_timeout().await;
         let (inside, rival) = (shard.connect().await, shard.connect().await);
         let first = inside.client.mutex(FREE_LOCK).ttl(secs(200));
         let _active = first.lock().await.unwrap();

@@ -168,14 +168,13 @@ fn a_client_that_is_often_idle_waits_only_once_for_a_lagging_replica() {
 fn a_client_becomes_idle_although_its_replica_keeps_lagging() {
     simulate(async {
         let shard = Shard::start(Topology::HostList, 1).await;
-        let fields = || shard.master.query::<u32>(&["HLEN", "leasehold:roster"]);
-        let without_entries = fields().await;
+        let without_entries = shard.roster_fields().await;
         let app = shard.connect().await;
         let _lag = shard.impair_replication(Effect::Delay(millis(600)));
         time_to_lock(&app).await;
         sleep(secs(125)).await;
         for _ in 0..20 {
-            assert_eq!(fields().await, without_entries);
+            assert_eq!(shard.roster_fields().await, without_entries);
             sleep(millis(700)).await;
         }
     });
@@ -219,13 +218,12 @@ fn no_call_fails_while_leases_grow_and_replicas_change_during_a_lag() {
 fn an_entry_needs_the_replicas_although_the_reply_to_its_first_reading_was_lost() {
     simulate(async {
         let shard = Shard::start(Topology::HostList, 1).await;
-        let fields = || shard.master.query::<u32>(&["HLEN", "leasehold:roster"]);
-        let without_entries = fields().await;
+        let without_entries = shard.roster_fields().await;
         let app = shard.connect().await;
         let host = Scope::Host(app.host);
         time_to_lock(&app).await;
         let link = app.impair(Effect::Delay(millis(100)));
-        while fields().await > without_entries {
+        while shard.roster_fields().await > without_entries {
             sleep(millis(10)).await;
         }
         sleep(millis(10)).await;
@@ -301,8 +299,7 @@ fn a_call_outlasts_a_flush_beside_a_lagging_replica() {
 fn a_short_lease_outlasts_a_flush_of_a_cluster_master_that_has_just_lost_its_replica() {
     simulate(async {
         let shard = Shard::start(Topology::Cluster, 1).await;
-        let slow = shard.master.set_config("cluster-node-timeout", "15000");
-        slow.await;
+        shard.use_default_node_timeout().await;
         let app = shard.connect().await;
         let guard = app.client.mutex(LOCK).ttl(secs(1)).lock().await.unwrap();
         shard.replicas[0].kill();

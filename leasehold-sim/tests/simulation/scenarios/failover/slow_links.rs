@@ -211,9 +211,8 @@ fn a_call_that_overtakes_a_leave_pauses_only_once() {
         simulate(async move {
             let (shard, app, _impairments) = idle_client(round_trip, 0).await;
             drop(lock(&app, LOCK).await);
-            let fields = || shard.master.query::<u32>(&["HLEN", "leasehold:roster"]);
-            let before = fields().await;
-            while fields().await == before {
+            let before = shard.roster_fields().await;
+            while shard.roster_fields().await == before {
                 sleep(millis(10)).await;
             }
             let _lag = shard.impair_replication(Effect::Delay(millis(700)));
